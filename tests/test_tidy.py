@@ -26,12 +26,12 @@ PURE = words("""
     votesync_cli/errors votesync_cli/result votesync_cli/project/* votesync_cli/engines/base votesync_cli/engines/plan
     votesync_cli/engines/readiness
     votesync_cli/verify/* votesync_cli/chaos/fault_words votesync_cli/chaos/plan
-    votesync_cli/chaos/results votesync_cli/evidence/* votesync_cli/insight/*
+    votesync_cli/chaos/results votesync_cli/votes/* votesync_cli/insight/*
     votesync_cli/lab/grade/promises votesync_cli/lab/grade/scenarios votesync_cli/lab/grade/trial votesync_cli/lab/grade/story
     votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/live/chronicle votesync_cli/live/guard
 """)
 NOT_PURE = words("""
-    votesync_cli/project/project_files votesync_cli/project/authority votesync_cli/evidence/sources
+    votesync_cli/project/project_files votesync_cli/project/authority
 """)  # among the above, these read and write files
 PLAIN = words("""
     __future__ array bisect collections collections.abc contextlib dataclasses datetime decimal enum errno functools hashlib

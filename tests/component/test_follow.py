@@ -21,10 +21,10 @@ from tests.waiting import LIMIT
 from votesync_cli.commands.follow import LastRounds, Reader, Show, follow, read_all
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.evidence.rounds import Item, RoundView
-from votesync_cli.evidence.sampling import Sampler
-from votesync_cli.evidence.stream import Selection, VoteStream
 from votesync_cli.views.terminal import reader_is_gone
+from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votes.stream import Selection, VoteStream
 
 
 def made(rounds: int = 3) -> list[LogLine]:
@@ -156,8 +156,8 @@ from tests.component.test_follow import made
 from votesync_cli import verbs
 from votesync_cli.common import Common
 from votesync_cli.commands.follow import JsonOutput, LastRounds, Show, follow
-from votesync_cli.evidence.sampling import Sampler
-from votesync_cli.evidence.stream import Selection, VoteStream
+from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votes.stream import Selection, VoteStream
 from tests.waiting import LIMIT
 
 def lines():

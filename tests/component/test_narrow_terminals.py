@@ -15,13 +15,13 @@ import pytest
 from votesync_cli.commands import doctor, status
 from votesync_cli.common import Common
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.evidence.rounds import RoundView
 from votesync_cli.insight.snapshot import Board, Meter, board
 from votesync_cli.result import Answer, Result
 from votesync_cli.views.page import show
 from votesync_cli.views.tail import TailOutput
 from votesync_cli.views.terminal import console
 from votesync_cli.views.top import watch
+from votesync_cli.votes.rounds import RoundView
 
 SAID = {"role": "follower", "term": 3, "leader": 0, "decided": 7, "last": 9, "written": 512, "queue": 1, "healthy": True}
 STATUS = status.listing("p", tuple(NodeStatus(f"cluster_sync_{n + 1}", n, "running", SAID) for n in range(3)))

@@ -13,7 +13,7 @@ from typing import Any
 
 from node_runtime.protocol.blocks import native_block, render_round
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.evidence.recorded import Recorded, recorded
+from votesync_cli.votes.recorded import Recorded, recorded
 
 EPOCH = 1_700_000_000_000_000  # Unix microseconds at the zero of the clock
 BOOT = "made"

@@ -8,8 +8,8 @@ from dataclasses import fields
 import pytest
 
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.evidence.events import TYPES, Event, Happening, LogReader, PeerDown, Position
-from votesync_cli.evidence.wording import fold, mood, phrase, sentence
+from votesync_cli.votes.events import TYPES, Event, Happening, LogReader, PeerDown, Position
+from votesync_cli.votes.wording import fold, mood, phrase, sentence
 
 SAMPLES = {
     "int": 1, "str": "x", "tuple[int, ...]": [1], "TurnNumbers": [[1]], "tuple[TurnView, ...]": [[1, 1, 0, 9]],

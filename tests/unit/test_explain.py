@@ -9,11 +9,11 @@ import pytest
 
 from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
-from votesync_cli.evidence.blocks import FileRound, Wanted, find
-from votesync_cli.evidence.recorded import recorded
 from votesync_cli.insight.explain import Explanation, explain
 from votesync_cli.views import terminal  # noqa: F401 - registers the signs in ASCII
 from votesync_cli.views.page import text, words
+from votesync_cli.votes.blocks import FileRound, Wanted, find
+from votesync_cli.votes.recorded import recorded
 
 
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:

@@ -12,11 +12,11 @@ from tests.unit.votes_reading import formed, happening, read
 from votesync_cli.commands.follow import LastRounds
 from votesync_cli.commands.tail import _events, _last
 from votesync_cli.errors import UsageError
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.rounds import Item, RoundView
 from votesync_cli.flags import point_in_time
 from votesync_cli.views.tail import TailOutput
 from votesync_cli.views.terminal import console
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.rounds import Item, RoundView
 
 
 def a_round(index: int, ts: float = EPOCH) -> RoundView:

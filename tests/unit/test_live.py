@@ -12,8 +12,6 @@ import pytest
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.app import app
 from votesync_cli.common import Common
-from votesync_cli.evidence.events import LogReader
-from votesync_cli.evidence.recorded import deeds_of
 from votesync_cli.insight.timeline.diagram import ARROWS, timeline
 from votesync_cli.insight.timeline.moments import moments
 from votesync_cli.insight.timeline.page import MOST_ROUNDS, Entry, assembled, proof, run_data
@@ -22,6 +20,8 @@ from votesync_cli.live.chronicle import MOST_ROUNDS as MOST_ROWS
 from votesync_cli.live.guard import MOST_TEXT, PAUSE, PER_SECOND, Guard
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.verb import run_page
+from votesync_cli.votes.events import LogReader
+from votesync_cli.votes.recorded import deeds_of
 
 PARTS = {
     "page.css": "p {}",

@@ -8,9 +8,9 @@ import pytest
 
 from node_runtime.protocol.votelog import Event, encode
 from tests.unit.votelog_maker import LogMaker
-from votesync_cli.evidence.rounds import RoundView
-from votesync_cli.evidence.sampling import begin_of_last
-from votesync_cli.evidence.stream import VoteStream
+from votesync_cli.votes.rounds import RoundView
+from votesync_cli.votes.sampling import begin_of_last
+from votesync_cli.votes.stream import VoteStream
 
 SHOWN = 20
 READ = 100

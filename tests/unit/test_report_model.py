@@ -10,7 +10,6 @@ import pytest
 from tests.unit import snapshot
 from tests.unit.report_maker import reported
 from tests.unit.run_maker import EPOCH, RunMaker, story
-from votesync_cli.evidence.recorded import Deed, deeds_of, pauses
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.clients import clients
 from votesync_cli.insight.report.happenings import Stretch, by_hand, stretches
@@ -21,6 +20,7 @@ from votesync_cli.insight.report.nodes import Reign, Votes, reigns
 from votesync_cli.insight.report.story import story as story_of
 from votesync_cli.insight.timeline.diagram import Band
 from votesync_cli.verify.history import Histories
+from votesync_cli.votes.recorded import Deed, deeds_of, pauses
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
-from votesync_cli.evidence.sampling import Sampler, share
+from votesync_cli.votes.sampling import Sampler, share
 
 
 def line(event: str, index: int, **more: object) -> str:

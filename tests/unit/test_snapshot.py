@@ -15,12 +15,12 @@ from tests.unit import snapshot
 from tests.unit.votelog_maker import EPOCH, LogMaker
 from tests.unit.votes_reading import happening
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.evidence.events import Gathered, TurnView
-from votesync_cli.evidence.rounds import RoundView, VoteView
-from votesync_cli.evidence.stream import VoteStream
 from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, WhoResult, board
 from votesync_cli.views.page import text as text_of
 from votesync_cli.views.top import changes, lines, spoken
+from votesync_cli.votes.events import Gathered, TurnView
+from votesync_cli.votes.rounds import RoundView, VoteView
+from votesync_cli.votes.stream import VoteStream
 
 
 def a_round(index: int, ts: float, us: int = 1000, **votes: str) -> RoundView:

@@ -9,8 +9,8 @@ import pytest
 from node_runtime.protocol.votelog import EVENTS
 from tests.unit.votelog_maker import EPOCH
 from tests.unit.votes_reading import formed, read, rounds, told
-from votesync_cli.evidence.events import Gathered, Happening
-from votesync_cli.evidence.stream import Selection
+from votesync_cli.votes.events import Gathered, Happening
+from votesync_cli.votes.stream import Selection
 
 # --- what one round tells ---
 

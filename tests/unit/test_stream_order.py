@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from node_runtime.protocol.votelog import encode
 from tests.unit.votelog_maker import EPOCH, LogMaker
 from tests.unit.votes_reading import formed, read, rounds, told
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.rounds import Item
-from votesync_cli.evidence.stream import VoteStream
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.rounds import Item
+from votesync_cli.votes.stream import VoteStream
 
 
 def test_events_are_placed_between_rounds_regardless_of_clocks() -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from tests.unit import snapshot
 from tests.unit.result_maker import results
-from votesync_cli.evidence.text import listed, spoken
 from votesync_cli.result import Part, Quote, Table
 from votesync_cli.views.page import BAR, text, words
+from votesync_cli.votes.text import listed, spoken
 
 RESULTS = results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")

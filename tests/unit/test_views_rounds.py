@@ -13,14 +13,14 @@ from node_runtime.protocol.votelog import encode
 from tests.unit import snapshot
 from tests.unit.votelog_maker import LogMaker
 from tests.unit.votes_reading import happening
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.rounds import Item, RoundView
-from votesync_cli.evidence.stream import VoteStream
-from votesync_cli.evidence.text import count, duration, listed, sparkline
-from votesync_cli.evidence.wording import fold, sentence
 from votesync_cli.views.rounds import RoundTable, Sentences
 from votesync_cli.views.tail import TailOutput
 from votesync_cli.views.terminal import PIPED, WHOLE
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.stream import VoteStream
+from votesync_cli.votes.text import count, duration, listed, sparkline
+from votesync_cli.votes.wording import fold, sentence
 
 
 def story(nodes: int = 5) -> list[Item]:

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from node_runtime.protocol.votelog import Event, encode
 from tests.unit.votelog_maker import EPOCH, LogMaker
-from votesync_cli.evidence.events import Happening, LogReader
-from votesync_cli.evidence.rounds import Item, RoundView
-from votesync_cli.evidence.stream import VoteStream
+from votesync_cli.votes.events import Happening, LogReader
+from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.stream import VoteStream
 
 
 def read(maker: LogMaker, events: Sequence[Event] | None = None) -> list[Item]:

@@ -12,9 +12,9 @@ from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.context import each
 from votesync_cli.engines.node_status import ask_node, ask_nodes, why_silent
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
-from votesync_cli.evidence.faults import FaultRule, end_text, merged_by_node
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Part, Table
+from votesync_cli.votes.faults import FaultRule, end_text, merged_by_node
 
 PATIENCE = 2.0  # seconds that a node may take to respond
 

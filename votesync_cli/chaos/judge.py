@@ -17,12 +17,12 @@ from votesync_cli.engines.context import each
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.readiness import obstacles
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.events import Event, Leader, LogReader, Start, Timeout
-from votesync_cli.evidence.recorded import onto_axis
-from votesync_cli.evidence.wording import phrase
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.votes.events import Event, Leader, LogReader, Start, Timeout
+from votesync_cli.votes.recorded import onto_axis
+from votesync_cli.votes.wording import phrase
 
 _TOLD = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
 _ALSO = frozenset({"ts", "mono", "node", "event"})

@@ -9,13 +9,13 @@ import typer
 
 from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.blocks import FileRound, Wanted, find
-from votesync_cli.evidence.recorded import Recorded, Sent
-from votesync_cli.evidence.rounds import RoundTrace
-from votesync_cli.evidence.sources import Sources, gather, logs_before, meant, note_pauses, run_of, sources
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.explain import Explanation
 from votesync_cli.insight.explain import explain as explained
+from votesync_cli.runs.sources import Sources, gather, logs_before, meant, note_pauses, run_of, sources
+from votesync_cli.votes.blocks import FileRound, Wanted, find
+from votesync_cli.votes.recorded import Recorded, Sent
+from votesync_cli.votes.rounds import RoundTrace
 
 WHAT = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII

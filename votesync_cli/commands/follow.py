@@ -22,9 +22,9 @@ from node_runtime import platform
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.context import say
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.rounds import Item, RoundView
-from votesync_cli.evidence.sampling import Sampler
-from votesync_cli.evidence.stream import Selection, VoteStream
+from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votes.stream import Selection, VoteStream
 
 REDRAW = 0.1  # seconds between two looks at what has come
 SETTLED = 0.5  # seconds without a line after which the past is over

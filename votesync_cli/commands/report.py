@@ -13,8 +13,6 @@ from votesync_cli.commands.verify import Named, current, recorded
 from votesync_cli.common import Common
 from votesync_cli.engines.context import compose_file, name_of, read_project, say
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.recorded import Deed, Recorded, deeds_of
-from votesync_cli.evidence.sources import Sources, gather, meant, run_of, sources
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.report.clients import Clients, OrderReader, Overtaking, clients
 from votesync_cli.insight.report.markdown import markdown as as_markdown
@@ -30,10 +28,12 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.result import Answer
 from votesync_cli.runs import store
+from votesync_cli.runs.sources import Sources, gather, meant, run_of, sources
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.reader import Run, read
 from votesync_cli.verify.verdict import Report
+from votesync_cli.votes.recorded import Deed, Recorded, deeds_of
 
 NAME = "report.html"
 MISSING = {  # notes for the sections that lack evidence

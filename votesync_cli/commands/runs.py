@@ -14,11 +14,11 @@ from votesync_cli import completions
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_engine, read_or_bare, say
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.evidence.sources import place_of
 from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.gather import Budget
 from votesync_cli.runs.results import Listed, details, listing, pruned, size_text
+from votesync_cli.runs.sources import place_of
 from votesync_cli.verbs import Verbs
 
 runs = Verbs(

@@ -23,15 +23,15 @@ from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.engines.context import POLL, last_lines, open_project, say
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.events import HAPPENINGS, Happening, LogReader
-from votesync_cli.evidence.rounds import ROUND, RoundView
-from votesync_cli.evidence.sampling import Sampler, begin_of_last
-from votesync_cli.evidence.sources import layout, meant, nodes_of, vote_logs
-from votesync_cli.evidence.stream import Selection, VoteStream
-from votesync_cli.evidence.wording import fold, sentence
 from votesync_cli.flags import RunOption, point_in_time
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import store
+from votesync_cli.runs.sources import layout, meant, nodes_of, vote_logs
+from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
+from votesync_cli.votes.rounds import ROUND, RoundView
+from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.stream import Selection, VoteStream
+from votesync_cli.votes.wording import fold, sentence
 
 FOLLOWED = 20  # earlier rounds that are shown first
 UNDER_WAY = 1.0  # seconds in which a round is written, if it can be

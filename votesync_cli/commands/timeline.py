@@ -12,10 +12,6 @@ import typer
 from votesync_cli.common import Common
 from votesync_cli.engines.context import name_of, say
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.evidence.blocks import rounds_in
-from votesync_cli.evidence.events import Ballot
-from votesync_cli.evidence.recorded import Recorded
-from votesync_cli.evidence.sources import Sources, gather, meant, need_votes, note_pauses, run_of, sources
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.timeline.diagram import EVERYTHING, Choice, Timeline
 from votesync_cli.insight.timeline.diagram import timeline as drawn
@@ -26,6 +22,10 @@ from votesync_cli.insight.timeline.verdict import Failure, failures, mark, offse
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.runs import store
+from votesync_cli.runs.sources import Sources, gather, meant, need_votes, note_pauses, run_of, sources
+from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.votes.events import Ballot
+from votesync_cli.votes.recorded import Recorded
 
 MANY = 300  # rounds above which one flat picture is hard to read
 

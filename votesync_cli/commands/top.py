@@ -19,20 +19,20 @@ from votesync_cli.engines.clients import why_quiet
 from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.events import AboutRound, LogReader
-from votesync_cli.evidence.recorded import Recorded, recorded
-from votesync_cli.evidence.rounds import RoundView
-from votesync_cli.evidence.sampling import Sampler, begin_of_last
-from votesync_cli.evidence.sources import note_pauses, run_of, sources
-from votesync_cli.evidence.stream import VoteStream
-from votesync_cli.evidence.text import clock
-from votesync_cli.evidence.wording import phrase
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.insight.snapshot import Board, Meter, WhoResult, board
 from votesync_cli.insight.timeline.diagram import Choice, Timeline
 from votesync_cli.insight.timeline.diagram import timeline as drawn
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Result, Table
+from votesync_cli.runs.sources import note_pauses, run_of, sources
+from votesync_cli.votes.events import AboutRound, LogReader
+from votesync_cli.votes.recorded import Recorded, recorded
+from votesync_cli.votes.rounds import RoundView
+from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.stream import VoteStream
+from votesync_cli.votes.text import clock
+from votesync_cli.votes.wording import phrase
 
 PAST = 60.0  # seconds of vote log behind the first screen of `top`,
 BACKLOG = 500  # but not more rounds: a busy cluster's last minute takes seconds to read

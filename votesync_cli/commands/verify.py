@@ -18,12 +18,12 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.common import Common
 from votesync_cli.engines.context import POLL, bring_files, compose_file, open_engine, read_project, whole_log
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
-from votesync_cli.evidence.sources import layout, resolved
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import HISTORY, MARKS, from_here
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.runs import recorder, store
+from votesync_cli.runs.sources import layout, resolved
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import Histories, read_histories

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.messages import MAX_MESSAGE
 from votesync_cli.errors import CommandFailed, check_range
-from votesync_cli.evidence.text import duration, round_numbers
 from votesync_cli.result import Part, Table
+from votesync_cli.votes.text import duration, round_numbers
 
 ROWS = 14  # of the histogram, at most
 RATES_KEPT = 60

@@ -11,14 +11,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.blocks import Block, FileRound
-from votesync_cli.evidence.events import AboutRound, Event, Leader, Timeout
-from votesync_cli.evidence.recorded import Recorded, Sent
-from votesync_cli.evidence.rounds import Proposal, RoundTrace
-from votesync_cli.evidence.text import duration, some
-from votesync_cli.evidence.wording import past, phrase
 from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced
 from votesync_cli.result import Part, Quote, Table
+from votesync_cli.votes.blocks import Block, FileRound
+from votesync_cli.votes.events import AboutRound, Event, Leader, Timeout
+from votesync_cli.votes.recorded import Recorded, Sent
+from votesync_cli.votes.rounds import Proposal, RoundTrace
+from votesync_cli.votes.text import duration, some
+from votesync_cli.votes.wording import past, phrase
 
 STEPS = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
 _NAMES = {"happening": "meanwhile", "acked": "answered"}

@@ -12,7 +12,7 @@ from itertools import pairwise
 from operator import lt
 from typing import NamedTuple
 
-from votesync_cli.evidence.text import round_numbers
+from votesync_cli.votes.text import round_numbers
 
 PARTS = 100  # of a run's time, at most
 PER_DECADE = 8  # classes of a histogram between 1 ms and 10 ms

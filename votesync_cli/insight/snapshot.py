@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.faults import FaultRule
-from votesync_cli.evidence.rounds import Item, RoundView, VoteView
 from votesync_cli.insight.numbers import Spread, spread
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.faults import FaultRule
+from votesync_cli.votes.rounds import Item, RoundView, VoteView
 
 WINDOW = 10.0  # seconds over which rates are measured
 SECONDS = 60  # of the latency's history

@@ -14,8 +14,8 @@ from __future__ import annotations
 from itertools import groupby
 from typing import NamedTuple
 
-from votesync_cli.evidence.events import Grant, Turn, Vote
-from votesync_cli.evidence.rounds import Proposal, RoundState, RoundTrace
+from votesync_cli.votes.events import Grant, Turn, Vote
+from votesync_cli.votes.rounds import Proposal, RoundState, RoundTrace
 
 LATE = 20_000  # microseconds by which an event may be logged late
 

@@ -6,12 +6,12 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.blocks import FileRound
-from votesync_cli.evidence.events import AboutRound, Event, Start
-from votesync_cli.evidence.recorded import Deed, Recorded, from_events, pauses
-from votesync_cli.evidence.rounds import RoundTrace
 from votesync_cli.insight.timeline.diagram import Timeline, live_picture
 from votesync_cli.insight.timeline.page import Entry, between, entries, round_rows
+from votesync_cli.votes.blocks import FileRound
+from votesync_cli.votes.events import AboutRound, Event, Start
+from votesync_cli.votes.recorded import Deed, Recorded, from_events, pauses
+from votesync_cli.votes.rounds import RoundTrace
 
 SETTLED = 0.3  # seconds after its last event in which late votes on a round may still come
 GIVEN_UP = 5.0  # seconds after which a round that is not complete is shown as it is

@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.evidence.blocks import FileRound, rounds_in
 from votesync_cli.insight.timeline.page import Entry, entries
+from votesync_cli.votes.blocks import FileRound, rounds_in
 
 _PIECE = 1 << 20
 MOST_BYTES = 1 << 16  # of a round

@@ -22,7 +22,6 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import compose_file, name_of, open_engine, read_project, running_nodes, say
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.sources import gather, need_votes, note_pauses, resolved, run_of, sources
 from votesync_cli.flags import ClusterOptions, RunOption
 from votesync_cli.insight.timeline.diagram import ARROWS
 from votesync_cli.insight.timeline.page import assembled
@@ -36,6 +35,7 @@ from votesync_cli.live.text import SharedText
 from votesync_cli.live.watch import Proof, Votes
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import from_here
+from votesync_cli.runs.sources import gather, need_votes, note_pauses, resolved, run_of, sources
 
 PORT = 8765
 TRIED = 20  # ports, if others use the first ones

@@ -17,14 +17,14 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.events import LogReader
-from votesync_cli.evidence.recorded import deeds_of
-from votesync_cli.evidence.sampling import Sampler, begin_of_last
 from votesync_cli.live import command
 from votesync_cli.live.chronicle import Chronicle, News
 from votesync_cli.live.text import SharedText
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import recorder, store
+from votesync_cli.votes.events import LogReader
+from votesync_cli.votes.recorded import deeds_of
+from votesync_cli.votes.sampling import Sampler, begin_of_last
 
 STEP = 0.25  # seconds between two looks at what the logs say
 PAST = 200  # rounds of the past that the page begins with

@@ -10,10 +10,10 @@ from rich.console import Group
 from rich.live import Live
 from rich.text import Text
 
-from votesync_cli.evidence.text import sparkline
 from votesync_cli.insight.bench import Moment
 from votesync_cli.views.page import grid
 from votesync_cli.views.terminal import console
+from votesync_cli.votes.text import sparkline
 
 
 @contextlib.contextmanager

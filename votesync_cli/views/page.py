@@ -14,9 +14,9 @@ from rich.console import Console
 from rich.table import Table as Grid
 from rich.text import Text
 
-from votesync_cli.evidence.text import spoken
 from votesync_cli.result import File, Part, Quote, Table
 from votesync_cli.views.terminal import WHOLE, Look, console, say
+from votesync_cli.votes.text import spoken
 
 BAR, LEAST_BAR = 40, 6  # columns of the longest bar, and where there is little room
 LEAST_TEXT = 24  # columns that a last column of sentences needs to be readable

@@ -11,11 +11,11 @@ from collections.abc import Callable, Sequence
 from datetime import tzinfo
 from typing import Literal, NamedTuple
 
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.rounds import KINDS, RoundView, VoteView
-from votesync_cli.evidence.text import clock, count, duration, listed, some, spoken
-from votesync_cli.evidence.wording import fold, mood, sentence
 from votesync_cli.views.terminal import WHOLE
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.rounds import KINDS, RoundView, VoteView
+from votesync_cli.votes.text import clock, count, duration, listed, some, spoken
+from votesync_cli.votes.wording import fold, mood, sentence
 
 MARKS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
 SILENT = VoteView("silent")

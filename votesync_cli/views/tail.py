@@ -9,13 +9,13 @@ from typing import Any
 
 from rich.console import Console
 
-from votesync_cli.evidence.events import Happening
-from votesync_cli.evidence.rounds import Item
-from votesync_cli.evidence.sampling import Sampler
-from votesync_cli.evidence.wording import likeness
 from votesync_cli.views.page import folded
 from votesync_cli.views.rounds import RoundTable, Sentences, Styled
 from votesync_cli.views.terminal import PIPED, WHOLE, Look, console, painted, say
+from votesync_cli.votes.events import Happening
+from votesync_cli.votes.rounds import Item
+from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votes.wording import likeness
 
 
 def output(look: Look, nodes: Sequence[int], asked: frozenset[str]) -> TailOutput:

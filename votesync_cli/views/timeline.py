@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from votesync_cli.evidence.events import Election, Grant, Vote
-from votesync_cli.evidence.text import duration, listed
-from votesync_cli.evidence.text import spoken as in_words
 from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, Lane, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.views.page import folded
 from votesync_cli.views.terminal import WHOLE, painted
+from votesync_cli.votes.events import Election, Grant, Vote
+from votesync_cli.votes.text import duration, listed
+from votesync_cli.votes.text import spoken as in_words
 
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_written  ★_leads  ✗_trouble  ╎_fault"
 LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn

@@ -9,14 +9,14 @@ from datetime import tzinfo
 
 from rich.console import Console
 
-from votesync_cli.evidence.faults import faults_text
-from votesync_cli.evidence.text import clock, count, duration, sparkline
-from votesync_cli.evidence.wording import fold, sentence
 from votesync_cli.insight.snapshot import Board, NodeLine
 from votesync_cli.result import Part, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import RoundTable
 from votesync_cli.views.terminal import Look, console, painted, say
+from votesync_cli.votes.faults import faults_text
+from votesync_cli.votes.text import clock, count, duration, sparkline
+from votesync_cli.votes.wording import fold, sentence
 
 WIDEST = 110  # columns of the rounds: on more they would tell what nobody reads while it moves
 HEIGHT = 40  # lines of a picture that is not on a screen

@@ -8,7 +8,7 @@ from itertools import pairwise
 from math import log
 from typing import NamedTuple
 
-from votesync_cli.evidence.text import round_numbers
+from votesync_cli.votes.text import round_numbers
 
 LEFT, RIGHT, BOTTOM, ROW = 64, 16, 38, 15  # pixels around the axes, and of a row of text above them
 LETTER = 6.4  # pixels per letter, roughly

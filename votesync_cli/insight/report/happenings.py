@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from votesync_cli.evidence.events import Event, Fault, Happening, Heal, PeerDown, Vote
-from votesync_cli.evidence.recorded import Deed
-from votesync_cli.evidence.text import nodes_text
-from votesync_cli.evidence.wording import faults_phrase, fold, mood, sentence
 from votesync_cli.insight.timeline.diagram import STATES, Band
+from votesync_cli.votes.events import Event, Fault, Happening, Heal, PeerDown, Vote
+from votesync_cli.votes.recorded import Deed
+from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.wording import faults_phrase, fold, mood, sentence
 
 BREAKING = frozenset({"kill", "stop", "pause", "restart"})
 TOGETHER = 500_000  # microseconds between logs of the same event

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from votesync_cli.evidence.text import sparkline
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.tables import Cut
 from votesync_cli.result import Table
+from votesync_cli.votes.text import sparkline
 
 ROWS = 50  # of the table over time; the page has them all
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~$!&])")

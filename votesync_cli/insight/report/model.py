@@ -10,8 +10,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any
 
-from votesync_cli.evidence.events import Leader, Start
-from votesync_cli.evidence.recorded import Deed, Recorded, pauses
 from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, grid, histogram, spread, spreads, sums
 from votesync_cli.insight.report.clients import Client, Clients, Overtaking
 from votesync_cli.insight.report.happenings import News, Stretch, by_hand, events, stretches
@@ -20,6 +18,8 @@ from votesync_cli.insight.report.nodes import Votes, votes
 from votesync_cli.insight.report.story import story
 from votesync_cli.insight.timeline.diagram import Violation, whole_bands
 from votesync_cli.verify.verdict import Report
+from votesync_cli.votes.events import Leader, Start
+from votesync_cli.votes.recorded import Deed, Recorded, pauses
 
 NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
 LONGEST = 8  # times the busy time that the report covers at most

@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from votesync_cli.evidence.events import Election, Event, Leader
-from votesync_cli.evidence.recorded import Recorded
-from votesync_cli.evidence.rounds import RoundTrace
-from votesync_cli.evidence.text import duration
-from votesync_cli.evidence.wording import phrase
 from votesync_cli.insight.report.nodes import Round
 from votesync_cli.insight.timeline.diagram import Choice, Mark, Timeline, Violation, timeline
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timing import replaced, spell_of
+from votesync_cli.votes.events import Election, Event, Leader
+from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.rounds import RoundTrace
+from votesync_cli.votes.text import duration
+from votesync_cli.votes.wording import phrase
 
 DRAWN = 10  # pictures at most
 SLOWEST = 3  # rounds

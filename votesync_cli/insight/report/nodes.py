@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from votesync_cli.evidence.events import Election, Event, Leader, PeerDown, Start, StepDown, Stop
-from votesync_cli.evidence.recorded import Recorded
-from votesync_cli.evidence.rounds import RoundView
 from votesync_cli.insight.timing import holds, spell_of
+from votesync_cli.votes.events import Election, Event, Leader, PeerDown, Start, StepDown, Stop
+from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.rounds import RoundView
 
 DIED = "the connection was lost"
 

@@ -10,7 +10,6 @@ from functools import partial
 from itertools import accumulate, pairwise
 from typing import NamedTuple, TypeVar
 
-from votesync_cli.evidence.text import duration, some
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.insight.report.chart import DOT, LEFT, STAR, STROKE, TRIANGLE, Chart, Scale, durations, linear, rows
 from votesync_cli.insight.report.happenings import Stretch
@@ -18,6 +17,7 @@ from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.nodes import Reign
 from votesync_cli.insight.report.tables import at
 from votesync_cli.insight.timeline.diagram import STATES
+from votesync_cli.votes.text import duration, some
 
 WIDE, NARROW = 860, 380  # pixels
 HIGH = 150  # pixels of the axes, unless they have rows

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from votesync_cli.evidence.recorded import Deed
-from votesync_cli.evidence.text import nodes_text
 from votesync_cli.insight.report.clients import Clients
 from votesync_cli.insight.report.happenings import Stretch
 from votesync_cli.insight.report.nodes import Votes
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.votes.recorded import Deed
+from votesync_cli.votes.text import nodes_text
 
 MOST = 5  # troubles that are told one by one
 SAME = 2_000_000  # microseconds after a deed in which others notice it

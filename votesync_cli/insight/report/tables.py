@@ -11,14 +11,14 @@ from datetime import UTC, datetime
 from itertools import accumulate
 from typing import NamedTuple
 
-from votesync_cli.evidence.recorded import session_key
-from votesync_cli.evidence.text import duration
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.insight.report.clients import Client, Overtaken
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import Table, plural
 from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.votes.recorded import session_key
+from votesync_cli.votes.text import duration
 
 EVENTS, CLIENTS, REIGNS, MOMENTS = 200, 40, 60, 60  # rows of these tables, at most
 

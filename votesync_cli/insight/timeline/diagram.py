@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from node_runtime.net.faults import INNER_KINDS
-from votesync_cli.evidence.events import (
+from votesync_cli.insight.timing import Cast, Held, Spell, casts, holds_under, proposed_at, spell_of
+from votesync_cli.votes.events import (
     AboutRound,
     Election,
     Event,
@@ -24,10 +25,9 @@ from votesync_cli.evidence.events import (
     Stop,
     Voted,
 )
-from votesync_cli.evidence.recorded import Recorded
-from votesync_cli.evidence.rounds import Proposal, RoundTrace
-from votesync_cli.evidence.wording import faults_phrase, phrase
-from votesync_cli.insight.timing import Cast, Held, Spell, casts, holds_under, proposed_at, spell_of
+from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.rounds import Proposal, RoundTrace
+from votesync_cli.votes.wording import faults_phrase, phrase
 
 STATES = frozenset({"down", "paused"})  # of a node; all other kinds of bands are faults
 STALE = "wrote with a stale permission: the same bytes in the same place, no harm done"

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
-from votesync_cli.evidence import events
-from votesync_cli.evidence.events import Event, Happening
-from votesync_cli.evidence.text import nodes_text
-from votesync_cli.evidence.wording import fold, sentence
 from votesync_cli.insight.timeline.diagram import STATES, Arrow, Band, Timeline
+from votesync_cli.votes import events
+from votesync_cli.votes.events import Event, Happening
+from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.wording import fold, sentence
 
 TOGETHER = 200_000  # microseconds within which several nodes log one and the same thing
 

@@ -14,11 +14,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.blocks import FileRound
-from votesync_cli.evidence.text import round_numbers
 from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Timeline
 from votesync_cli.insight.timeline.moments import moments
 from votesync_cli.result import plural
+from votesync_cli.votes.blocks import FileRound
+from votesync_cli.votes.text import round_numbers
 
 SCRIPTS = ("run.js", "words.js", "film.js", "ring.js", "lanes.js", "bar.js", "file.js", "live.js", "main.js")
 PARTS = ("page.html", "page.css", *SCRIPTS)

@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from html import escape
 
-from votesync_cli.evidence.text import duration
 from votesync_cli.insight.timeline.axis import Axis
 from votesync_cli.insight.timeline.diagram import STATES, Arrow, Lane, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
+from votesync_cli.votes.text import duration
 
 LEFT, TOP, LANE, FOOT = 96, 64, 72, 100
 LEAST, MOST = 720, 60_000  # pixels of time

@@ -9,10 +9,10 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.blocks import rounds_in
-from votesync_cli.evidence.events import Ballot
-from votesync_cli.evidence.recorded import Recorded
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
+from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.votes.events import Ballot
+from votesync_cli.votes.recorded import Recorded
 
 
 class Failure(NamedTuple):

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.text import duration
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.lab.grade.card import Card, Played
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.result import Part, Table
+from votesync_cli.votes.text import duration
 
 PROGRESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by standing still
 

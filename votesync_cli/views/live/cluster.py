@@ -19,7 +19,6 @@ from textual.widgets import Static
 from textual.worker import get_current_worker
 
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.rounds import RoundView
 from votesync_cli.insight.snapshot import Board
 from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.result import Answer, Result, Table
@@ -30,6 +29,7 @@ from votesync_cli.views.live.reading import Diagram, Keys, Lines, Reading
 from votesync_cli.views.page import STYLE_OF
 from votesync_cli.views.rounds import RoundTable
 from votesync_cli.views.timeline import Row
+from votesync_cli.votes.rounds import RoundView
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
 NODES = {"node": 5, "role": 12, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}

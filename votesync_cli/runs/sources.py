@@ -10,12 +10,12 @@ from votesync_cli.common import Common
 from votesync_cli.engines.context import bring_files, compose_file, name_of, open_engine, read_project, say, whole_log
 from votesync_cli.engines.local import logs
 from votesync_cli.errors import EnvironmentFault, Inconclusive, UsageError, VotesyncError
-from votesync_cli.evidence.events import LogReader, Start
-from votesync_cli.evidence.recorded import Recorded, deeds_of, pauses, recorded
 from votesync_cli.project import project_files
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.project.spec import LINKS
 from votesync_cli.runs import recorder, store
+from votesync_cli.votes.events import LogReader, Start
+from votesync_cli.votes.recorded import Recorded, deeds_of, pauses, recorded
 
 LINKS_LOG = f"{LINKS}.log"
 

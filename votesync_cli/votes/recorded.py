@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
-from votesync_cli.evidence.events import Event, LogReader, Start
-from votesync_cli.evidence.rounds import RoundTrace, RoundView, fold_rounds
+from votesync_cli.votes.events import Event, LogReader, Start
+from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
 
 SAME_CLOCK = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
 

@@ -15,8 +15,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from votesync_cli.evidence.events import Event, Follow, Happening, Leader, LogReader, Position, Start
-from votesync_cli.evidence.rounds import Item, RoundFold
+from votesync_cli.votes.events import Event, Follow, Happening, Leader, LogReader, Position, Start
+from votesync_cli.votes.rounds import Item, RoundFold
 
 HOLD_BACK = 0.3
 MOST_WAITING = 4096

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, NamedTuple, dataclass_transform
 from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
-from votesync_cli.evidence.faults import FaultRule
+from votesync_cli.votes.faults import FaultRule
 
 TurnNumbers = tuple[int, ...]  # read from rows that begin with them
 TYPES: dict[str, type[Event]] = {}  # by name

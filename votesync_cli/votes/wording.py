@@ -11,10 +11,10 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence import events
-from votesync_cli.evidence.events import Event, Happening
-from votesync_cli.evidence.faults import merged
-from votesync_cli.evidence.text import duration, listed, nodes_text, some
+from votesync_cli.votes import events
+from votesync_cli.votes.events import Event, Happening
+from votesync_cli.votes.faults import merged
+from votesync_cli.votes.text import duration, listed, nodes_text, some
 
 MOST_WRITERS = 12  # named in a phrase
 

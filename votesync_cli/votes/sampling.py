@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from node_runtime.protocol import votelog
-from votesync_cli.evidence.text import round_numbers
+from votesync_cli.votes.text import round_numbers
 
 ABOVE = 200.0  # rounds per second above which they are sampled
 SHOWN = 40.0  # rounds per second that are shown then

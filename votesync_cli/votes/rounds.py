@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, NamedTuple
 
-from votesync_cli.evidence.events import (
+from votesync_cli.votes.events import (
     AboutRound,
     Ballot,
     Decided,
