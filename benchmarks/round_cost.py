@@ -46,6 +46,7 @@ STAGES = {
     "node_runtime.effects": "driver",
     "node_runtime.net.faults": "driver",
     "node_runtime.net.transport": "frames out",
+    "node_runtime.net.peer_link": "frames out",
     "node_runtime.disk": "journal and file",
     "node_runtime.node.Node.trace": "vote log",
     "node_runtime.node.Node._write_events": "vote log",

@@ -39,9 +39,9 @@ from node_runtime.metrics import Facts, metrics_of
 from node_runtime.net.admin import Admin
 from node_runtime.net.client_port import Replies
 from node_runtime.net.faults import FaultPanel, Handicap, LinkFaults
+from node_runtime.net.faulty_transport import transport_for
 from node_runtime.net.gateway import Gateway
 from node_runtime.net.kept_faults import FAULTS, keep, kept
-from node_runtime.net.transport import Transport
 from node_runtime.protocol import votelog
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
@@ -83,7 +83,7 @@ class Node:
         self._panel = FaultPanel(self._faults, config.peers, allowed=config.faults_allowed, disturb=self._disturb)
         self._faults_path = f"{config.data_dir}/{FAULTS}"
         self._disks = disks
-        self.transport = Transport(config, self, self._faults, journal=core.state.journal)
+        self.transport = transport_for(config, self, self._faults, core.state.journal)
         self.gateway = Gateway(config, self)
         self.admin = Admin(config, self)
         self._inbox: list[Input] = []

@@ -24,7 +24,7 @@ __all__ = ["Gateway", "NodePort", "Replies"]
 
 MAX_CONNECTIONS = 4096
 HALF_LINE_S = 10.0
-_HURRIED_S = 1.0  # what half a line may take while the inboxes are full
+_HURRIED_S = 1.0  # what half a line may take while the inboxes are over their budget
 _WATCH_S = 0.5
 _BACKLOG = 512  # messages that connections with a backlog may have in the node's queue
 _MAX_CHURN = 16  # useless connections that ended in half a second; after more, new ones start in the limited queue
@@ -170,7 +170,7 @@ class Gateway:
         loop = asyncio.get_running_loop()
         now = loop.time()
         inboxes = self.inboxes
-        hurried = now + max(0.0, self._half_line_s - _HURRIED_S) if inboxes.are_full else now
+        hurried = now + max(0.0, self._half_line_s - _HURRIED_S) if inboxes.is_over_budget else now
         for connection in [one for one, due in self.deadlines.items() if due <= (now if one in inboxes.waiting else hurried)]:
             del self.deadlines[connection]
             connection.overdue()

@@ -1,6 +1,6 @@
 """The memory that the unfinished requests of all clients share.
 
-While it is full, less is read at a time, and who has sent half a request waits with the other half, all but one: so every
+While it is used up, less is read at a time, and who has sent half a request waits with the other half, all but one: so every
 request is finished some time, or given up when it takes too long.
 """
 
@@ -12,10 +12,10 @@ from typing import Protocol
 from node_runtime.protocol.budget import INBOXES
 
 _READ = 64 * 1024
-_SMALL_READ = 4 * 1024  # while the memory is full
+_SMALL_READ = 4 * 1024  # while the memory is used up
 
 
-class Client(Protocol):
+class InboxOwner(Protocol):
     """A connection with an inbox."""
 
     def go_on(self) -> None:
@@ -27,20 +27,20 @@ class Inboxes:
 
     def __init__(self) -> None:
         self.held = 0  # bytes
-        self.waiting: dict[Client, None] = {}  # with half a request, in the order in which they came
-        self._first: Client | None = None  # the one that does not have to wait
+        self.waiting: dict[InboxOwner, None] = {}  # with half a request, in the order in which they came
+        self._first: InboxOwner | None = None  # the one that does not have to wait
         self._whole = memoryview(bytearray(_READ))  # shared: it is emptied before the loop reads again
         self.buffer = self._whole
 
     @property
-    def are_full(self) -> bool:
+    def is_over_budget(self) -> bool:
         """Whether the memory is used up."""
         return self.held > INBOXES
 
-    def change(self, client: Client, size: int, before: int) -> None:
+    def change(self, client: InboxOwner, size: int, before: int) -> None:
         """A client's inbox, which had `before` bytes, has `size`."""
         self.held += size - before
-        self.buffer = self._whole[:_SMALL_READ] if self.are_full else self._whole
+        self.buffer = self._whole[:_SMALL_READ] if self.is_over_budget else self._whole
         if not size:
             self.waiting.pop(client, None)
             self._first = None if client is self._first else self._first
@@ -49,9 +49,9 @@ class Inboxes:
             del self.waiting[self._first]
             asyncio.get_running_loop().call_soon(self._first.go_on)
 
-    def has_to_wait(self, client: Client) -> bool:
+    def has_to_wait(self, client: InboxOwner) -> bool:
         """Whether a client with half a request has to wait with the other half; then it is told to go on."""
-        if not self.are_full or client is self._first:
+        if not self.is_over_budget or client is self._first:
             return False
         if self._first is None:
             self._first = client

@@ -17,7 +17,7 @@ UNNOTICED = 128 * 1024  # bytes that may wait before the writer is told, as in a
 STEP_S = 0.005
 
 
-class Writer(Protocol):
+class Pausable(Protocol):
     """Whoever writes to a connection."""
 
     def pause_writing(self) -> None:
@@ -27,7 +27,7 @@ class Writer(Protocol):
         """There is room again, or nothing waits any more."""
 
 
-class Line:
+class Bottleneck:
     """The link to one peer. Its connections share the rate evenly, as those of TCP do."""
 
     def __init__(self, faults: LinkFaults, peer: NodeId) -> None:
@@ -71,50 +71,62 @@ class Line:
             self._arm()
 
 
-class Gate:
+class Gate(asyncio.WriteTransport):
     """Stands between a connection's writer and its socket."""
 
-    def __init__(self, line: Line, wire: asyncio.Transport | Any, writer: Writer) -> None:
-        self._line = line
+    def __init__(self, bottleneck: Bottleneck, wire: asyncio.WriteTransport, writer: Pausable) -> None:
+        super().__init__()
+        self._bottleneck = bottleneck
         self._wire = wire
         self._writer = writer
-        self.held = bytearray()  # what the link has not carried yet
-        self._is_full = False
+        self._held = bytearray()  # what the link has not carried yet
+        self._has_paused = False
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | bytearray | memoryview) -> None:
         """Send data as soon as the link can carry it."""
-        if not self.held and not self._line.is_limited():
+        if not self._held and not self._bottleneck.is_limited():
             self._wire.write(data)
             return
-        self.held += data
-        self._line.wait(self)
-        if len(self.held) > UNNOTICED:
-            self._is_full = True
+        self._held += data
+        self._bottleneck.wait(self)
+        if len(self._held) > UNNOTICED:
+            self._has_paused = True
             self._writer.pause_writing()
 
     def waiting(self) -> int:
         """Bytes that the link has not carried yet."""
-        return len(self.held)
+        return len(self._held)
 
     def release(self, most: int) -> int:
         """Send up to `most` bytes of what waits; returns how many."""
-        data = bytes(self.held[:most])
-        del self.held[:most]
+        data = bytes(self._held[:most])
+        del self._held[:most]
         if data:
             self._wire.write(data)
-        if not self.held:
-            self._line.forget(self)
-        if not self.held or (self._is_full and len(self.held) <= UNNOTICED):
-            self._is_full = False
+        if not self._held:
+            self._bottleneck.forget(self)
+        if not self._held or (self._has_paused and len(self._held) <= UNNOTICED):
+            self._has_paused = False
             self._writer.resume_writing()
         return len(data)
 
-    def open(self) -> None:
-        """Send all that waits at once."""
-        if self.held:
-            self.release(len(self.held))
+    def get_write_buffer_size(self) -> int:
+        return len(self._held) + self._wire.get_write_buffer_size()
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return self._wire.get_extra_info(name, default)
+
+    def close(self) -> None:
+        """Send all that waits at once, and close."""
+        if self._held:
+            self.release(len(self._held))
+        self._wire.close()
+
+    def abort(self) -> None:
+        self.drop()
+        self._wire.abort()
 
     def drop(self) -> None:
         """The connection has ended."""
-        self.held.clear()
-        self._line.forget(self)
+        self._held.clear()
+        self._bottleneck.forget(self)

@@ -28,7 +28,7 @@ _PAUSE_S = 0.001  # after a limited slice, for each of its requests
 _PAUSE_FACTOR = 9  # the pause is at least so many times as long as the slice, and the step of the node that it led to
 
 
-class Client(Protocol):
+class Paced(Protocol):
     """A connection with unprocessed requests."""
 
     def work(self, most: int = SLICE) -> int:
@@ -45,13 +45,13 @@ class Pacer:
         self._room = room
         self._is_shared = is_shared
         self._backlog_timer: asyncio.TimerHandle | None = None
-        self.backlog: dict[Client, None] = {}  # both in the order of arrival
-        self._limited: dict[Client, None] = {}
+        self.backlog: dict[Paced, None] = {}  # both in the order of arrival
+        self._limited: dict[Paced, None] = {}
         self._is_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._limited_from = 0.0  # when the next limited slice may start
 
-    def enqueue(self, client: Client, *, is_limited: bool) -> None:
+    def enqueue(self, client: Paced, *, is_limited: bool) -> None:
         """Call `client.work` when it is its turn."""
         if is_limited:
             self._limited[client] = None
@@ -62,7 +62,7 @@ class Pacer:
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._continue)
 
-    def discard(self, client: Client) -> None:
+    def discard(self, client: Paced) -> None:
         """The connection is closed."""
         self.backlog.pop(client, None)
         self._limited.pop(client, None)
@@ -117,7 +117,7 @@ class Pacer:
         self._arm()
 
 
-def _pop_first(queue: dict[Client, None]) -> Client:
+def _pop_first(queue: dict[Paced, None]) -> Paced:
     client = next(iter(queue))
     del queue[client]
     return client

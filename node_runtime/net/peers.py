@@ -15,9 +15,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol, cast
 
-from node_runtime.clock import steady_ticks
 from node_runtime.errors import PeerProtocolError, PeerVersionError
-from node_runtime.net.faults import LinkFaults
 from node_runtime.net.listener import Listener
 from node_runtime.net.secured import Secured
 from node_runtime.protocol.codec import FRAME, encode_answer, is_early_hello, is_hello, read_header, read_message
@@ -118,7 +116,6 @@ class PeerPort:
         config: NodeConfig,
         events: PeerEvents,
         reports: Reports,
-        faults: LinkFaults,
         passes: Passes | None = None,
         journal: bytes = ANY_JOURNAL,
     ) -> None:
@@ -132,7 +129,6 @@ class PeerPort:
         self.passes = passes or Passes(config.cluster)
         self.on_message = events.on_message
         self.reports = reports
-        self.faults = faults
         self.received: Counter[NodeId] = Counter()
         self.sweeps = 0
         self._address = config.peer_address
@@ -239,7 +235,7 @@ class Inbound(asyncio.Protocol):
                 if message is None:
                     self._greet(is_early=is_early_hello(data, at))
                 at = stop
-                if message is not None and not (port.faults.active and port.faults.deaf_to(sender, steady_ticks())):
+                if message is not None:
                     frames += 1
                     port.on_message(sender, message)
         except PeerProtocolError as error:

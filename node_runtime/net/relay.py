@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import heapq
-import itertools
 import os
 import re
 import socket
@@ -20,9 +18,10 @@ from pathlib import Path
 from typing import cast
 
 from node_runtime.clock import steady_ticks
+from node_runtime.net.delays import DelayQueue
 from node_runtime.net.faults import LinkFaults
 from node_runtime.net.listener import Listener
-from node_runtime.net.narrow import Gate, Line
+from node_runtime.net.narrow import Bottleneck, Gate
 from node_runtime.net.pieces import Piece, Pieces
 from node_runtime.platform import SHORTAGES
 from node_runtime.protocol.config import Address
@@ -43,7 +42,7 @@ class Relay:
     def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Way, Address]) -> None:
         self.faults = {node: LinkFaults(node, peers) for node in peers}
         self.traffic = {(a, b): [0, 0] for a in peers for b in peers if a != b}  # messages, bytes
-        self.lines = {(a, b): Line(self.faults[a], b) for a, b in self.traffic}
+        self.bottlenecks = {(a, b): Bottleneck(self.faults[a], b) for a, b in self.traffic}
         self.starts = dict.fromkeys(peers, 0)  # how often each node was seen to begin to listen
         self.streams: set[_Stream] = set()
         self._peers = peers
@@ -242,13 +241,10 @@ class _Stream:
         self._faults = relay.faults[way[0]]
         self._source = source
         self._target = target
-        self._gate = Gate(relay.lines[way], target, self)
+        self._gate = Gate(relay.bottlenecks[way], target, self)
         self._pieces = Pieces()
         self._waiting = deque[Piece]()  # not on its way yet
-        self._queue: list[tuple[int, int, bytes]] = []  # on its way: when it arrives, its place among equals
-        self._order = itertools.count()
-        self._held = 0  # bytes in both
-        self._timer: asyncio.TimerHandle | None = None
+        self._delayed = DelayQueue(self.resume)  # on its way
         self._is_choked = False
         self._is_ending = False
         relay.streams.add(self)
@@ -256,7 +252,7 @@ class _Stream:
     def push(self, data: bytes) -> None:
         """The node has said something."""
         traffic, before = self._relay.traffic[self._way], self._pieces.count
-        self._add(self._pieces.split(data, wait=self._faults.disturbs(self._way[1])))
+        self._waiting.extend(self._pieces.split(data, wait=self._faults.disturbs(self._way[1])))
         traffic[0] += self._pieces.count - before
         traffic[1] += len(data)
         self.resume()
@@ -270,10 +266,8 @@ class _Stream:
         """Nobody is left to listen."""
         self._relay.streams.discard(self)
         self._waiting.clear()
-        self._queue.clear()
+        self._delayed.clear()
         self._gate.drop()
-        if self._timer is not None:
-            self._timer.cancel()
 
     def choke(self, is_choked: bool) -> None:
         """Whether the other node reads more slowly than this one writes."""
@@ -297,34 +291,19 @@ class _Stream:
         is_cut = self._faults.active and self._faults.cuts(target, now)
         if not is_cut:
             if (self._is_ending or not self._faults.disturbs(target)) and (rest := self._pieces.flush()):
-                self._add([(rest, False)])
+                self._waiting.append((rest, False))
             while self._waiting:
                 piece, is_whole = self._waiting.popleft()
-                self._held -= len(piece)
                 for delay in self._faults.plan(target, now, is_whole=is_whole):
-                    heapq.heappush(self._queue, (now + delay, next(self._order), piece))
-                    self._held += len(piece)
-        while self._queue and self._queue[0][0] <= now:
-            piece = heapq.heappop(self._queue)[2]
-            self._held -= len(piece)
+                    self._delayed.put(now + delay, piece)
+        for piece in self._delayed.take_due(now):
             self._gate.write(piece)
-        self._arm(now)
-        if is_cut or self._is_choked or self._held > MAX_HELD:
+        if is_cut or self._is_choked or self._delayed.size > MAX_HELD:
             self._source.pause_reading()
-        elif self._is_ending and not self._queue and not self._gate.waiting():
+        elif self._is_ending and not self._delayed and not self._gate.waiting():
             self._finish()
         else:
             self._source.resume_reading()
-
-    def _add(self, pieces: list[Piece]) -> None:
-        self._waiting.extend(pieces)
-        self._held += sum(len(piece) for piece, _ in pieces)
-
-    def _arm(self, now: int) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        wait = (self._queue[0][0] - now) / 1e6 if self._queue else None
-        self._timer = None if wait is None else asyncio.get_running_loop().call_later(wait, self.resume)
 
     def _finish(self) -> None:
         """Pass on the end. If the node is gone, or the other one has ended too, the connection is over."""

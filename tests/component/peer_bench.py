@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from node_runtime.net.faults import Fault, LinkFaults
+from node_runtime.net.faulty_transport import FaultyTransport
 from node_runtime.net.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles
 from node_runtime.protocol.messages import ANY_JOURNAL, No, NodeId, PeerMessage, Vote
@@ -50,13 +51,12 @@ class Peer:
         self.address = peers[node]
         self.others = sorted(set(peers) - {node})
         self.config = NodeConfig(node, cluster, Address("127.0.0.1", 0), self.address, peers, "", "", tls=tls)
-        self.faults = LinkFaults(node, peers)
         self.messages: list[tuple[NodeId, PeerMessage]] = []
         self.links: list[tuple[NodeId, bool]] = []
         self.busy: list[tuple[NodeId, bool]] = []
         self.refused: list[str] = []
         self.errors: list[str] = []  # why each of our links went down
-        self.transport = Transport(self.config, self, self.faults, journal=journal, sweep_seconds=sweep_seconds)
+        self.transport = Transport(self.config, self, journal=journal, sweep_seconds=sweep_seconds)
 
     async def __aenter__(self) -> Peer:
         await self.transport.start()
@@ -95,15 +95,24 @@ class Peer:
         states = self.transport.links()
         return all(states[peer].connected for peer in peers or self.others)
 
+
+class FaultyPeer(Peer):
+    """A node that allows faults."""
+
+    def __init__(self, node: NodeId, peers: dict[NodeId, Address], **options: Any) -> None:
+        super().__init__(node, peers, **options)
+        self.faults = LinkFaults(node, peers)
+        self.transport = FaultyTransport(self.config, self, self.faults, journal=ANY_JOURNAL)
+
     def add_fault(self, now: int, **request: Any) -> None:
         """Start a fault here."""
         self.faults.add(Fault.parse(request, self.config.peers), now)
 
 
-def peers_of(count: int, **options: Any) -> list[Peer]:
+def peers_of(count: int, kind: type[Peer] = Peer, **options: Any) -> list[Peer]:
     """Nodes of one cluster, not started."""
     addresses = free_addresses(count)
-    return [Peer(node, addresses, **options) for node in addresses]
+    return [kind(node, addresses, **options) for node in addresses]
 
 
 class Stranger:

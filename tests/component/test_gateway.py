@@ -16,7 +16,7 @@ import pytest
 
 from node_runtime.net import gateway, inboxes
 from node_runtime.net.client_connection import MAX_UNREAD, State
-from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE, Client
+from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE, Paced
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import OneNode
 from tests.component.peer_bench import each_loop
@@ -187,7 +187,7 @@ def test_rule_52_half_lines_together_have_a_budget(monkeypatch: pytest.MonkeyPat
                 whole = f'{{"op":"append","session":"s{number}","seq":1,"messages":[{pairs}]}}\n'.encode()
                 writer.write(whole[:-1])
             memory = node.gateway.inboxes
-            await eventually(lambda: memory.are_full and len(memory.waiting) > 10)
+            await eventually(lambda: memory.is_over_budget and len(memory.waiting) > 10)
             assert memory.held < 200_000 + 64 * 1024 + 30 * 4096
             reader, writer = await connect(node)
             writer.write(line(1))
@@ -476,7 +476,7 @@ def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_first_mess
             limited: list[bool] = []
             enqueue = node.gateway.pacer.enqueue
 
-            def noted(client: Client, *, is_limited: bool) -> None:
+            def noted(client: Paced, *, is_limited: bool) -> None:
                 limited.append(is_limited)
                 enqueue(client, is_limited=is_limited)
 

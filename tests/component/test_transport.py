@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
+from node_runtime.net.peer_link import MAX_QUEUE, STALLED_SWEEPS
 from node_runtime.net.peers import USER_TIMEOUT_MS, tune
-from node_runtime.net.transport import MAX_QUEUE, STALLED_SWEEPS
 from node_runtime.protocol.codec import MAX_FRAME, encode_answer, encode_early_hello, encode_frame, encode_hello, to_early
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
-from tests.component.peer_bench import Peer, each_loop, free_addresses, peers_of, vote
+from tests.component.peer_bench import FaultyPeer, Peer, each_loop, free_addresses, peers_of, vote
 from tests.waiting import eventually, run
 
 
@@ -340,7 +340,7 @@ def test_rule_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again
 
 def test_a_delay_with_much_pending_data_counts_as_a_busy_link() -> None:
     async def main() -> None:
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
             one.add_fault(steady_ticks(), kind="delay", amount=50)

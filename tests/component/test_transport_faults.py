@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
+from node_runtime.net.peer_link import MAX_QUEUE
 from node_runtime.protocol.messages import Forward, Message
-from tests.component.peer_bench import Peer, each_loop, free_addresses, peers_of, vote
+from tests.component.peer_bench import FaultyPeer, each_loop, free_addresses, peers_of, vote
 from tests.waiting import eventually, run
 
 
@@ -18,7 +19,7 @@ def forward(number: int, size: int) -> Forward:
     return Forward(1, (Message(1, 0, "c", number, b"x" * size),))
 
 
-class Stamping(Peer):
+class Stamping(FaultyPeer):
     """Notes when each message came."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -33,7 +34,7 @@ class Stamping(Peer):
 @pytest.mark.parametrize("where", ["sender", "receiver"])
 def test_a_cut_applies_in_one_direction_at_either_end_and_heals(where: str) -> None:
     async def main() -> None:
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
             cut_off = one if where == "sender" else two
@@ -55,7 +56,7 @@ def test_a_cut_applies_in_one_direction_at_either_end_and_heals(where: str) -> N
 
 def test_a_cut_expires() -> None:
     async def main() -> None:
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
             one.add_fault(steady_ticks(), kind="cut", for_ms=60)
@@ -73,15 +74,15 @@ def test_a_cut_expires() -> None:
 def test_delayed_messages_arrive_late_in_order_and_without_another_flush(loop: str) -> None:
     async def main() -> None:
         addresses = free_addresses(2)
-        one, two = Peer(0, addresses), Stamping(1, addresses)
+        one, two = FaultyPeer(0, addresses), Stamping(1, addresses)
         async with one, two:
             await eventually(lambda: one.linked())
             began = steady_ticks()
             one.add_fault(began, kind="delay", amount=40, jitter=30)
-            said = [vote(number) for number in range(50)]
-            one.say(1, *said)
+            votes = [vote(number) for number in range(50)]
+            one.say(1, *votes)
             await eventually(lambda: len(two.messages) == 50)
-            assert two.heard(0) == said
+            assert two.heard(0) == votes
             assert two.times[0] - began >= 9_000  # loops round to milliseconds
             assert two.times[-1] - began >= 40_000
 
@@ -90,21 +91,21 @@ def test_delayed_messages_arrive_late_in_order_and_without_another_flush(loop: s
 
 def test_duplicated_dropped_and_reordered_messages() -> None:
     async def main() -> None:
-        one, two, three, four = peers_of(4)
+        one, two, three, four = peers_of(4, FaultyPeer)
         async with one, two, three, four:
             await eventually(lambda: one.linked())
             for kind, peer, amount in (("dup", 1, 100), ("drop", 2, 50), ("reorder", 3, 50)):
                 one.add_fault(steady_ticks(), kind=kind, amount=amount, **{"from": [0], "to": [peer]})
-            said = [vote(number) for number in range(100)]
-            for message in said:
+            votes = [vote(number) for number in range(100)]
+            for message in votes:
                 one.transport.broadcast(one.others, message)
             one.transport.flush()
             await eventually(lambda: len(two.messages) == 200 and len(four.messages) == 100)
-            assert sorted(two.heard(0), key=str) == sorted(said * 2, key=str)
+            assert sorted(two.heard(0), key=str) == sorted(votes * 2, key=str)
             await eventually(lambda: len(three.messages) == 100 - one.transport.links()[2].dropped)
             assert 20 < len(three.messages) < 80
-            assert sorted(four.heard(0), key=str) == sorted(said, key=str)
-            assert four.heard(0) != said
+            assert sorted(four.heard(0), key=str) == sorted(votes, key=str)
+            assert four.heard(0) != votes
 
     run(main())
 
@@ -136,7 +137,7 @@ def test_a_narrow_link_delays_in_proportion_tells_its_writer_and_lets_votes_pass
 
 def test_what_waits_for_a_narrow_link_leaves_at_once_when_it_is_healed() -> None:
     async def main() -> None:
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
             one.add_fault(steady_ticks(), kind="rate", amount=0.01)
@@ -153,7 +154,7 @@ def test_what_waits_for_a_narrow_link_leaves_at_once_when_it_is_healed() -> None
 
 def test_a_closed_link_drops_its_delayed_messages() -> None:
     async def main() -> None:
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one:
             async with two:
                 await eventually(lambda: one.linked())
@@ -164,7 +165,7 @@ def test_a_closed_link_drops_its_delayed_messages() -> None:
             state = one.transport.links()[1]
             assert (state.queued, state.dropped) == (0, 2)
             one.faults.heal()
-            async with Peer(1, dict(one.config.peers)) as two:
+            async with FaultyPeer(1, dict(one.config.peers)) as two:
                 await eventually(lambda: one.linked())
                 assert two.messages == []
 
@@ -173,9 +174,7 @@ def test_a_closed_link_drops_its_delayed_messages() -> None:
 
 def test_rule_52_delayed_data_is_limited() -> None:
     async def main() -> None:
-        from node_runtime.net.transport import MAX_QUEUE
-
-        one, two = peers_of(2)
+        one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
             one.add_fault(steady_ticks(), kind="delay", amount=60_000)

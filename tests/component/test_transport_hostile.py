@@ -13,7 +13,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import LinkFaults
 from node_runtime.net.peers import FIRST_FRAME_SWEEPS, HALF_FRAME_SWEEPS, PER_PEER, STRANGERS, Inbound, PeerPort, Reports
 from node_runtime.protocol import codec
 from node_runtime.protocol.codec import read_answer
@@ -146,7 +145,7 @@ class Wire:
 def test_segment_boundaries_do_not_matter(sizes: list[int], cuts: list[int]) -> None:
     async def main() -> None:
         peer = Peer(0, free_addresses(2))
-        port = PeerPort(peer.config, peer, Reports(peer), LinkFaults(0, [0, 1]))
+        port = PeerPort(peer.config, peer, Reports(peer))
         said = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
         data = codec.encode_hello(TAG, 1) + b"".join(codec.encode_frame(TAG, 1, message) for message in said)
         inbound = Inbound(port)

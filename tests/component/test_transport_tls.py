@@ -12,9 +12,7 @@ from typing import Any, cast
 
 import pytest
 
-from node_runtime.net.faults import LinkFaults
-from node_runtime.net.narrow import Gate, Line
-from node_runtime.net.transport import STALLED_SWEEPS, Connection
+from node_runtime.net.peer_link import STALLED_SWEEPS, Outbound
 from node_runtime.protocol.codec import encode_frame, encode_hello
 from node_runtime.protocol.config import Address, TlsFiles
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
@@ -237,9 +235,8 @@ class Clogged:
 
 def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too() -> None:
     async def main() -> None:
-        connection = Connection(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
+        connection = Outbound(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
         connection._wire = cast(Any, Clogged())
-        connection._gate = Gate(Line(LinkFaults(0, [0, 1]), 1), connection._wire, connection)
         assert [connection.is_stalled() for _ in range(STALLED_SWEEPS)] == [False] * (STALLED_SWEEPS - 1) + [True]
 
     run(main())

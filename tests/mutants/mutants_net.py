@@ -16,7 +16,7 @@ MUTANTS = (
     Mutant(
         "a former node is taken for its successor",
         "88",
-        "net/transport.py",
+        "net/peer_link.py",
         "            if self._is_former(journal):\n",
         "            if False:\n",
         (TRANSPORT,),
@@ -24,8 +24,8 @@ MUTANTS = (
     Mutant(
         "the first release is not spoken",
         "89",
-        "net/transport.py",
-        "        self.is_early = self.peer in self._early\n",
+        "net/peer_link.py",
+        "        self.is_early = self.peer in self.context.early\n",
         "        self.is_early = False\n",
         (TRANSPORT,),
     ),
@@ -144,7 +144,7 @@ MUTANTS = (
     Mutant(
         "one connection for all frames",
         "63",
-        "net/transport.py",
+        "net/peer_link.py",
         "self._connections[bulk].put(data)",
         "self._connections[True].put(data)",
         (TRANSPORT,),
@@ -176,8 +176,8 @@ MUTANTS = (
     Mutant(
         "a link is up before anybody said welcome",
         "85",
-        "net/transport.py",
-        "[await connection.answer for connection in made]",
+        "net/peer_link.py",
+        "[await connection.answer for connection in pair]",
         '[""]',
         (TRANSPORT,),
     ),

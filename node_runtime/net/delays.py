@@ -1,0 +1,54 @@
+"""A queue of data that a fault holds back, for the links of votesync's own nodes and for the relay."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import itertools
+from collections.abc import Callable, Iterator
+
+from node_runtime.clock import steady_ticks
+
+
+class DelayQueue:
+    """Calls `on_due` when there is something to take. Data that is due at the same tick keeps its order."""
+
+    def __init__(self, on_due: Callable[[], None]) -> None:
+        self.size = 0  # bytes
+        self._on_due = on_due
+        self._heap: list[tuple[int, int, bytes]] = []
+        self._order = itertools.count()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def __len__(self) -> int:
+        return len(self._heap)
+
+    def put(self, due: int, data: bytes) -> None:
+        """Hold data back until this tick."""
+        is_next = not self._heap or due < self._heap[0][0]
+        heapq.heappush(self._heap, (due, next(self._order), data))
+        self.size += len(data)
+        if is_next:
+            self._arm()
+
+    def take_due(self, now: int) -> Iterator[bytes]:
+        """Remove what is due, one piece at a time, so that the order holds if handling a piece takes further ones."""
+        while self._heap and self._heap[0][0] <= now:
+            data = heapq.heappop(self._heap)[2]
+            self.size -= len(data)
+            yield data
+        self._arm()
+
+    def clear(self) -> None:
+        """Drop everything."""
+        self._heap.clear()
+        self.size = 0
+        self._arm()
+
+    def _arm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._heap:
+            delay = max(0, self._heap[0][0] - steady_ticks()) / 1_000_000
+            self._timer = asyncio.get_running_loop().call_later(delay, self._on_due)

@@ -1,0 +1,100 @@
+"""The transport of a node that allows faults: its links lose, repeat, delay and throttle frames as `LinkFaults` says."""
+
+from __future__ import annotations
+
+import asyncio
+
+from node_runtime.clock import steady_ticks
+from node_runtime.net.delays import DelayQueue
+from node_runtime.net.faults import LinkFaults
+from node_runtime.net.narrow import Bottleneck, Gate
+from node_runtime.net.peer_link import MAX_QUEUE, LinkContext, Outbound, PeerLink
+from node_runtime.net.peers import PeerEvents
+from node_runtime.net.transport import Transport
+from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.protocol.messages import NodeId, PeerMessage
+
+MAX_DELAYED = 1024 * 1024  # bytes that a connection may hold back before it counts as congested
+
+
+def transport_for(config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes) -> Transport:
+    """The plain transport, unless the node allows faults."""
+    if config.faults_allowed:
+        return FaultyTransport(config, events, faults, journal=journal)
+    return Transport(config, events, journal=journal)
+
+
+class FaultyTransport(Transport):
+    """Disturbs what the node sends, and ignores the peers that it is cut off from."""
+
+    def __init__(self, config: NodeConfig, events: PeerEvents, faults: LinkFaults, *, journal: bytes) -> None:
+        self._faults = faults
+        self._events = events
+        super().__init__(config, events, journal=journal)
+        self._port.on_message = self._deliver
+
+    def _new_link(self, peer: NodeId, address: Address) -> PeerLink:
+        return _FaultyLink(self._context, peer, address, self._faults)
+
+    def _deliver(self, sender: NodeId, message: PeerMessage) -> None:
+        if not (self._faults.active and self._faults.deaf_to(sender, steady_ticks())):
+            self._events.on_message(sender, message)
+
+
+class _FaultyLink(PeerLink):
+    """A link whose two connections share one bottleneck."""
+
+    def __init__(self, context: LinkContext, peer: NodeId, address: Address, faults: LinkFaults) -> None:
+        super().__init__(context, peer, address)
+        self.faults = faults
+        self.bottleneck = Bottleneck(faults, peer)
+
+    def _new_connection(self, *, bulk: bool) -> Outbound:
+        return _FaultyOutbound(self, bulk=bulk)
+
+
+class _FaultyOutbound(Outbound):
+    """A connection with a delay queue in front of its own queue, and a gate in front of its socket."""
+
+    _link: _FaultyLink
+
+    def __init__(self, link: _FaultyLink, *, bulk: bool) -> None:
+        super().__init__(link, bulk=bulk)
+        self._delayed = DelayQueue(self._send_due)
+
+    def put(self, data: bytes) -> None:
+        link = self._link
+        if not link.faults.active:
+            super().put(data)
+            return
+        now = steady_ticks()
+        delays = link.faults.plan(link.peer, now)
+        link.dropped += not delays
+        for delay in delays:
+            if delay == 0:
+                super().put(data)
+            elif self._delayed.size + len(data) > MAX_QUEUE:
+                link.dropped += 1
+            else:
+                self._delayed.put(now + delay, data)
+        link.report_congestion()
+
+    def is_congested(self) -> bool:
+        return super().is_congested() or self._delayed.size > MAX_DELAYED
+
+    def queued(self) -> int:
+        return super().queued() + self._delayed.size
+
+    def abort(self) -> None:
+        self._link.dropped += len(self._delayed)
+        self._delayed.clear()
+        super().abort()
+
+    def _wrap(self, wire: asyncio.WriteTransport) -> asyncio.WriteTransport:
+        return Gate(self._link.bottleneck, wire, self)
+
+    def _send_due(self) -> None:
+        for data in self._delayed.take_due(steady_ticks()):
+            super().put(data)
+        self.flush()
+        self._link.report_congestion()
