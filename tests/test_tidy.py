@@ -24,7 +24,7 @@ def words(text: str) -> list[str]:
 PURE = words("""
     node_runtime/protocol/* node_runtime/core/* node_runtime/net/faults
     votesync_cli/errors votesync_cli/result votesync_cli/project/* votesync_cli/engines/base votesync_cli/engines/plan
-    votesync_cli/engines/readiness
+    votesync_cli/engines/readiness votesync_cli/durations
     votesync_cli/verify/* votesync_cli/chaos/fault_words votesync_cli/chaos/plan
     votesync_cli/chaos/results votesync_cli/votes/* votesync_cli/insight/*
     votesync_cli/lab/grade/promises votesync_cli/lab/grade/scenarios votesync_cli/lab/grade/trial votesync_cli/lab/grade/story

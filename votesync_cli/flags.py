@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
-from dataclasses import asdict, dataclass
+from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime
+from inspect import Parameter
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, get_type_hints
 
 import typer
 
+from node_runtime.protocol.config import TUNABLES
 from votesync_cli import completions
-from votesync_cli.chaos.fault_words import milliseconds
+from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
+from votesync_cli.project.spec import OPTIONS, ClusterSpec, flag_of
 
 YEAR = 31_536_000
 NAMES = "A node's id or service; or leader, follower, writer, minority, majority, all."
@@ -21,10 +23,10 @@ NAMES = "A node's id or service; or leader, follower, writer, minority, majority
 
 def duration(text: object) -> float:
     """Seconds out of `500ms`, `30s`, `5m` or a bare number of seconds."""
-    ms = milliseconds(str(text), "s")
-    if ms is None or not 1 <= ms <= 86_400_000:
+    length = parse_duration(str(text), bare="s", signed=True)
+    if length is None or not 0.001 <= length <= 86_400:
         raise typer.BadParameter(f"{text!r} is not a duration between 1ms and 24h, such as 500ms, 30s, 5m or 1h.")
-    return ms / 1000
+    return length
 
 
 def seconds(value: float | None) -> float | None:
@@ -39,9 +41,8 @@ def point_in_time(text: str, now: float) -> float:
 
     Raises: UsageError.
     """
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)([smhd])", text)
-    if match is not None:
-        return now - float(match[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86_400}[match[2]]
+    if (age := parse_duration(text)) is not None:
+        return now - age
     if re.fullmatch(r"\d{9,11}(\.\d+)?", text):
         return float(text)
     try:
@@ -97,94 +98,27 @@ ForceOption = Annotated[
 ]
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterOptions:
-    """What `up` and `generate` are told about the cluster: fields of `ClusterSpec`, None where an option was not given."""
+class ClusterOptions(dict[str, Any]):
+    """The settings of `ClusterSpec` that were given. As a parameter of a verb, it stands for all their options."""
 
-    nodes: Annotated[int | None, typer.Option("--nodes", "-N", metavar="N", help="Number of nodes, 1 to 64; default: 5.")] = (
-        None
-    )
-    clients: Annotated[int | None, typer.Option("--clients", metavar="N", help="Number of clients; default: one per node.")] = (
-        None
-    )
-    messages: Annotated[int | None, typer.Option("--messages", metavar="N", help="Messages per client; default: 50.")] = None
-    rate: Annotated[
-        float | None,
-        typer.Option(
-            "--rate",
-            metavar="R",
-            help="Messages per second and client, 0: no limit; default: 1, or 0 with --messages or --in-flight.",
-        ),
-    ] = None
-    in_flight: Annotated[
-        int | None, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per client; default: 1.")
-    ] = None
-    writer: Annotated[
-        Literal["turns", "winner"] | None,
-        typer.Option(
-            "--writer",
-            case_sensitive=False,
-            help="Who writes a round: each node its own messages (turns), or one node all of them (winner); default: turns.",
-        ),
-    ] = None
-    round_window_ms: Annotated[
-        float | None, typer.Option("--round-window", metavar="MS", help="How long a round waits for messages; default: 10.")
-    ] = None
-    election_min_ms: Annotated[
-        float | None, typer.Option("--election-min", metavar="MS", help="Shortest election timeout; default: 400.")
-    ] = None
-    election_max_ms: Annotated[
-        float | None, typer.Option("--election-max", metavar="MS", help="Longest election timeout; default: 800.")
-    ] = None
-    heartbeat_ms: Annotated[
-        float | None, typer.Option("--heartbeat", metavar="MS", help="Interval between the leader's heartbeats; default: 80.")
-    ] = None
-    base_image: Annotated[
-        str | None,
-        typer.Option("--base-image", metavar="IMAGE", help="Any image with Python 3.11 or newer (or VOTESYNC_BASE_IMAGE)."),
-    ] = None
-    publish: Annotated[
-        int | None,
-        typer.Option(
-            "--publish", metavar="PORT", help="Publish node I on port PORT+I of this machine; default: not published."
-        ),
-    ] = None
-    listen: Annotated[
-        str | None,
-        typer.Option(
-            "--listen",
-            metavar="ADDRESS",
-            help="Publish nodes on this address, such as 0.0.0.0, so that other machines can connect over TLS.",
-        ),
-    ] = None
-    tls: Annotated[
-        bool | None, typer.Option("--tls/--no-tls", help="Use TLS and a token even if only this machine can connect.")
-    ] = None
-    insecure: Annotated[
-        bool | None,
-        typer.Option(
-            "--insecure/--no-insecure",
-            help="Let other machines connect without TLS or a token, so that anybody there can write.",
-        ),
-    ] = None
-    faults: Annotated[
-        bool | None, typer.Option("--faults/--no-faults", help="Allow faults in links and clocks; default: unless --insecure.")
-    ] = None
+    def __init__(self, **settings: Any) -> None:
+        if unknown := sorted(settings.keys() - OPTIONS.keys() - {tunable.name for tunable in TUNABLES.values()}):
+            raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
+        super().__init__({name: value for name, value in settings.items() if value is not None})
 
-    copies: Annotated[
-        bool | None,
-        typer.Option("--copies/--shared", help="Give each node a copy of the file, or let all share one; default: --shared."),
-    ] = None
-    node: Annotated[
-        str | None,
-        typer.Option(
-            "--node", metavar="COMMAND", callback=program, help='A node of your own: "python my_node.py"; default: votesync\'s.'
-        ),
-    ] = None
-    node_image: Annotated[
-        str | None, typer.Option("--node-image", metavar="IMAGE", help="An image that runs a node of your own (Docker).")
-    ] = None
-
-    def given(self) -> dict[str, object]:
-        """The options that were given."""
-        return {name: value for name, value in asdict(self).items() if value is not None}
+    @staticmethod
+    def parameters() -> Iterator[Parameter]:
+        """The options, as Typer reads them from a signature."""
+        types = get_type_hints(ClusterSpec)
+        for name, setting in OPTIONS.items():
+            flags = setting.metadata.get("usage", f"{flag_of(name)} MS").split()
+            metavar = flags.pop() if len(flags) > 1 else None
+            default = f"; default: {setting.default}".removesuffix(".0") if setting.default else ""
+            option = typer.Option(
+                *flags,
+                metavar=metavar,
+                help=f"{setting.metadata['help']}{default}.",
+                case_sensitive=False,
+                callback=program if metavar == "COMMAND" else None,
+            )
+            yield Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[types[name] | None, option])

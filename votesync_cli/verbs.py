@@ -149,21 +149,29 @@ def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
 def _as_callback(function: Verb) -> Callable[..., None]:
     """The function as Typer calls it: a context in place of `common`, and the fields of a dataclass as options of their own."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
-    groups: dict[str, Any] = {one.name: one.annotation for one in own if is_dataclass(one.annotation)}
+    groups = {parameter.name: _members(parameter.annotation) for parameter in own}
 
     def call(ctx: typer.Context, **values: Any) -> None:
-        for name, group in groups.items():
-            values[name] = group(**{field.name: values.pop(field.name) for field in fields(group)})
+        for group in own:
+            if members := groups[group.name]:
+                values[group.name] = group.annotation(**{member.name: values.pop(member.name) for member in members})
         raise typer.Exit(_run(function, ctx.obj, values))
 
     text = inspect.cleandoc(function.__doc__ or "")
     call.__doc__ = text.replace("Examples:", "\b\nExamples:")  # \b: Click keeps these lines as they are
     options = [inspect.Parameter("ctx", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)]
-    for one in own:
-        found = inspect.signature(one.annotation, eval_str=True).parameters.values() if one.name in groups else [one]
-        options += [option.replace(kind=option.KEYWORD_ONLY) for option in found]
+    for parameter in own:
+        options += [option.replace(kind=option.KEYWORD_ONLY) for option in groups[parameter.name] or [parameter]]
     call.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]  # what `inspect.signature` looks for first
     return call
+
+
+def _members(annotation: Any) -> list[inspect.Parameter]:
+    """The options of a group, which is a dataclass or lists its `parameters`; none for any other type."""
+    if hasattr(annotation, "parameters"):
+        return list(annotation.parameters())
+    is_group = bool(is_dataclass(annotation))
+    return list(inspect.signature(annotation, eval_str=True).parameters.values()) if is_group else []
 
 
 def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:

@@ -9,9 +9,9 @@ import hashlib
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.blocks import is_session, text_fault
@@ -53,21 +53,30 @@ class TlsFiles(NamedTuple):
     key: str
 
 
+def _tunable(default: float, least: float, most: float, option: str = "") -> Any:
+    """A field of `Tunables`. With `option`, which is its help, `votesync up` has an option for it."""
+    return field(default=default, metadata={"range": (least, most), "help": option})
+
+
 @dataclass(frozen=True, slots=True)
 class Tunables:
-    """Numbers that may be set by one environment variable each (see `TUNABLES`)."""
+    """The numbers that tune a node. Each is set by the environment variable of its name: ELECTION_MIN_MS."""
 
-    round_window_ms: float = 10.0
-    election_min_ms: float = 400.0
-    election_max_ms: float = 800.0
-    heartbeat_ms: float = 80.0
-    turn_timeout_ms: float = 250.0
-    ack_timeout_ms: float = 5000.0
-    rounds_in_flight: int = 4
-    round_messages: int = 4096
-    writer_turns: int = 2
-    queue_messages: int = 8192
-    segment_bytes: int = 16 * 1024 * 1024
+    round_window_ms: float = _tunable(10.0, 0, 60_000, "How long a round waits for messages")
+    election_min_ms: float = _tunable(400.0, 10, 600_000, "Shortest election timeout")
+    election_max_ms: float = _tunable(800.0, 20, 600_000, "Longest election timeout")
+    heartbeat_ms: float = _tunable(80.0, 1, 100_000, "Interval between the leader's heartbeats")
+    turn_timeout_ms: float = _tunable(250.0, 1, 100_000)
+    ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)
+    rounds_in_flight: int = _tunable(4, 1, 64)
+    round_messages: int = _tunable(4096, 1, 65_536)
+    writer_turns: int = _tunable(2, 0, 65_536)
+    queue_messages: int = _tunable(8192, 16, 1_000_000)
+    segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)
+    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 1 << 40)
+
+
+TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +101,7 @@ class NodeConfig:
     token_file: str | None = None
     has_copy: bool = False  # `shared_dir` is this node's own, with a copy of the file
     marks_dir: str | None = None  # where the nodes leave the marks of their journals; None: in `shared_dir`
+    keep: str = "all"  # or "recent": journal segments behind a checkpoint may be deleted
 
     @property
     def cluster_tag(self) -> bytes:
@@ -110,7 +120,9 @@ class NodeConfig:
         cluster = env.get("CLUSTER", "votesync")
         if not _CLUSTER.match(cluster):
             raise ConfigError("CLUSTER", cluster, "lower-case letters, digits, - and _, starting with a letter or digit")
-        tunables = _tunables(env)
+        has_copy, keep = _choice(env, "FILE", ("shared", "copies")) == "copies", _choice(env, "KEEP", ("all", "recent"))
+        if keep == "recent" and not has_copy:
+            raise ConfigError("KEEP", keep, "all, unless each node has its own copy of the file (FILE=copies)")
         return cls(
             node=node,
             cluster=cluster,
@@ -119,13 +131,14 @@ class NodeConfig:
             peers=peers,
             shared_dir=_path(env, "SHARED_DIR", "/shared"),
             data_dir=_path(env, "DATA_DIR", "/data"),
-            policy=_policy(env),
+            policy=Policy[_choice(env, "WRITER", ("turns", "winner")).upper()],
             faults_allowed=_boolean(env, "FAULTS"),
             seed=_integer(env, "SEED", 0, 0, 2**63) if "SEED" in env else None,
-            tunables=tunables,
+            tunables=_tunables(env),
             tls=tls_files(env),
             token_file=env.get("CLIENT_TOKEN_FILE") or None,
-            has_copy=_choice(env, "FILE", ("shared", "copies")) == "copies",
+            has_copy=has_copy,
+            keep=keep,
             marks_dir=_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
         )
 
@@ -144,6 +157,8 @@ class NodeConfig:
         }
         if self.has_copy:
             env["FILE"] = "copies"
+        if self.keep != "all":
+            env["KEEP"] = self.keep
         if self.marks_dir is not None:
             env["MARKS_DIR"] = self.marks_dir
         if self.faults_allowed:
@@ -154,30 +169,13 @@ class NodeConfig:
             env |= dict(zip(TLS_VARIABLES, self.tls, strict=True))
         if self.token_file is not None:
             env["CLIENT_TOKEN_FILE"] = self.token_file
-        defaults = Tunables()
-        for variable, (name, _, _) in TUNABLES.items():
-            value = getattr(self.tunables, name)
-            if value != getattr(defaults, name):
+        for variable, tunable in TUNABLES.items():
+            if (value := getattr(self.tunables, tunable.name)) != tunable.default:
                 env[variable] = str(value).removesuffix(".0")
         return env
 
 
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
-
-# variable -> (field of Tunables, least, most)
-TUNABLES: dict[str, tuple[str, float, float]] = {
-    "ROUND_WINDOW_MS": ("round_window_ms", 0, 60_000),
-    "ELECTION_MIN_MS": ("election_min_ms", 10, 600_000),
-    "ELECTION_MAX_MS": ("election_max_ms", 20, 600_000),
-    "HEARTBEAT_MS": ("heartbeat_ms", 1, 100_000),
-    "TURN_TIMEOUT_MS": ("turn_timeout_ms", 1, 100_000),
-    "ACK_TIMEOUT_MS": ("ack_timeout_ms", 10, 3_600_000),
-    "ROUNDS_IN_FLIGHT": ("rounds_in_flight", 1, 64),
-    "ROUND_MESSAGES": ("round_messages", 1, 65_536),
-    "WRITER_TURNS": ("writer_turns", 0, 65_536),
-    "QUEUE_MESSAGES": ("queue_messages", 16, 1_000_000),
-    "SEGMENT_BYTES": ("segment_bytes", 65_536, 1 << 30),
-}
 
 
 def parse_peers(variable: str, text: str) -> dict[NodeId, Address]:
@@ -291,32 +289,20 @@ def _path(env: Mapping[str, str], name: str, default: str) -> str:
     return text
 
 
-def _choice(env: Mapping[str, str], name: str, known: tuple[str, str]) -> str:
-    text = env.get(name, known[0])
-    if text.lower() not in known:
-        raise ConfigError(name, text, " or ".join(known))
+def _choice(env: Mapping[str, str], name: str, choices: tuple[str, str]) -> str:
+    text = env.get(name, choices[0])
+    if text.lower() not in choices:
+        raise ConfigError(name, text, " or ".join(choices))
     return text.lower()
 
 
-def _policy(env: Mapping[str, str]) -> Policy:
-    return Policy[_choice(env, "WRITER", ("turns", "winner")).upper()]
-
-
 def _tunables(env: Mapping[str, str]) -> Tunables:
-    values: dict[str, float | int] = {}
-    defaults = Tunables()
-    for variable, (name, least, most) in TUNABLES.items():
-        if variable not in env:
-            continue
-        kind = type(getattr(defaults, name))
-        try:
-            value = kind(env[variable])
-        except ValueError:
-            raise ConfigError(variable, env[variable], f"a number from {least:.16g} to {most:.16g}") from None
-        if not least <= value <= most:
-            raise ConfigError(variable, env[variable], f"a number from {least:.16g} to {most:.16g}")
-        values[name] = value
-    tunables = Tunables(**values)  # type: ignore[arg-type]  # each value has its field's own type
+    values: dict[str, Any] = {
+        tunable.name: _number(env, variable, None, *tunable.metadata["range"], whole=isinstance(tunable.default, int))
+        for variable, tunable in TUNABLES.items()
+        if variable in env
+    }
+    tunables = Tunables(**values)
     if tunables.election_max_ms <= tunables.election_min_ms:
         raise ConfigError("ELECTION_MAX_MS", tunables.election_max_ms, "more than ELECTION_MIN_MS")
     if tunables.heartbeat_ms * 2 > tunables.election_min_ms:

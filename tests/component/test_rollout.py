@@ -13,10 +13,10 @@ from tests.component.memory_engine import MemoryEngine
 from votesync_cli.commands.up import carry_out, refuse_outage
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.engines.base import Observed
-from votesync_cli.engines.context import told_to
 from votesync_cli.engines.plan import changes, plan
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
+from votesync_cli.progress import told_to
 from votesync_cli.project.compose_file import ComposeProject, Service, parse, render
 from votesync_cli.project.spec import ClusterSpec
 

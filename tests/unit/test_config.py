@@ -39,6 +39,7 @@ def test_the_seeds_variables_are_enough_and_the_ports_follow_the_id() -> None:
         ("ROUND_WINDOW_MS", "nan"), ("ROUND_WINDOW_MS", "inf"), ("ROUND_WINDOW_MS", "-1"), ("ROUND_WINDOW_MS", ""),
         ("ROUNDS_IN_FLIGHT", "0"), ("ROUNDS_IN_FLIGHT", "65"), ("ROUNDS_IN_FLIGHT", "1.5"), ("QUEUE_MESSAGES", "15"),
         ("ELECTION_MAX_MS", "400"), ("HEARTBEAT_MS", "201"), ("SEGMENT_BYTES", "1"),
+        ("CHECKPOINT_BYTES", "1023"), ("KEEP", "none"), ("KEEP", "recent"),
     ],
 )  # fmt: skip
 def test_an_invalid_value_is_reported_with_the_valid_ones(variable: str, got: str) -> None:
@@ -66,7 +67,8 @@ def configs(draw: st.DrawFn) -> NodeConfig:
     hosts = st.sampled_from(["cluster_sync_1", "10.0.0.7", "::1", "a-b.c"])
     peers = {node: Address(draw(hosts), draw(st.integers(1, 65535))) for node in range(count)}
     values: dict[str, Any] = {}
-    for name, least, most in TUNABLES.values():
+    for tunable in TUNABLES.values():
+        name, (least, most) = tunable.name, tunable.metadata["range"]
         if name in {"election_min_ms", "election_max_ms", "heartbeat_ms"}:
             continue
         whole = isinstance(getattr(Tunables(), name), int)
@@ -97,7 +99,7 @@ def test_defaults_are_left_out_of_the_environment() -> None:
 
 @pytest.mark.parametrize("variable", sorted(TUNABLES))
 def test_each_tunable_has_its_variable_and_its_bounds(variable: str) -> None:
-    name, least, most = TUNABLES[variable]
+    name, (least, most) = variable.lower(), TUNABLES[variable].metadata["range"]
     assert least <= getattr(Tunables(), name) <= most
     with pytest.raises(ConfigError, match=variable):
         NodeConfig.from_env({**LEAST, variable: str(most + 1)})

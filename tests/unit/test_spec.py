@@ -8,9 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.protocol.config import NodeConfig
+from node_runtime.protocol.config import TUNABLES, NodeConfig
 from votesync_cli.errors import UsageError
-from votesync_cli.project.spec import SETTINGS, ClusterSpec, client_service, node_service, project_name, spec_from
+from votesync_cli.flags import ClusterOptions
+from votesync_cli.project.spec import OPTIONS, SETTINGS, ClusterSpec, client_service, node_service, project_name, spec_from
 
 
 def test_names_start_at_one_and_ids_at_zero() -> None:
@@ -42,6 +43,9 @@ def test_every_node_accepts_its_generated_environment(nodes: int) -> None:
         ({"election_min_ms": 900.0}, "--election-max"),
         ({"heartbeat_ms": 300.0}, "--heartbeat"),
         ({"base_image": "two words"}, "--base-image"),
+        ({"keep": "recent"}, "--keep recent requires"),
+        ({"keep": "none"}, "--keep"),
+        ({"checkpoint_bytes": 1023}, "CHECKPOINT_BYTES"),
         ({"base_image": ""}, "--base-image"),
     ],
 )
@@ -67,7 +71,8 @@ def test_limits_are_reported_with_option_names_and_all_digits(wrong: dict[str, A
     assert caught.value.hint == said
 
 
-UNUSED = {"copies", "listen", "tls", "insecure", "faults", "first"}
+UNUSED = {"copies", "listen", "tls", "insecure", "faults", "first", "keep"}
+UNUSED |= {variable.lower() for variable in TUNABLES} - OPTIONS.keys()
 
 
 @pytest.mark.parametrize(
@@ -154,3 +159,13 @@ def test_a_name_that_compose_rejects_is_rejected(bad: str) -> None:
         project_name(bad, {}, "dir")
     with pytest.raises(UsageError, match="COMPOSE_PROJECT_NAME"):
         project_name(None, {"COMPOSE_PROJECT_NAME": bad}, "dir")
+
+
+def test_what_to_keep_reaches_the_node_and_outlasts_the_next_up():
+    identity = {"cluster": "c", "image": "i", "uid": 1, "gid": 1}
+    first = spec_from({}, ClusterOptions(copies=True, keep="recent", checkpoint_bytes=1024), **identity)
+    config = NodeConfig.from_env(spec_from(first.settings(), {}, **identity).node_environment(0))
+    assert (config.keep, config.tunables.checkpoint_bytes) == ("recent", 1024)
+    assert not {"KEEP", "CHECKPOINT_BYTES"} & ClusterSpec(cluster="c").node_environment(0).keys()
+    with pytest.raises(TypeError, match="kept"):
+        ClusterOptions(kept="recent")

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
 KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
@@ -32,8 +33,6 @@ RATES = (0.01, 10_000.0)  # Mbit/s
 ROLES = ("leader", "follower", "writer", "holder", "minority", "majority", "all")  # holder: the old name of writer
 USUAL_PERCENT = 10.0
 
-_UNITS = {"us": 0.001, "µs": 0.001, "ms": 1.0, "s": 1000.0, "m": 60_000.0, "min": 60_000.0, "h": 3_600_000.0}
-_DURATION = re.compile(r"([+-]?\d+(?:\.\d+)?)(us|µs|ms|s|min|m|h)?\Z")
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
 _SPREAD = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
@@ -88,10 +87,9 @@ def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: Resolve) ->
             return reader.chance(rest)
 
 
-def milliseconds(text: str, unit: str = "ms") -> float | None:
-    """`80ms`, `+2s`, `1m`; a bare number is in `unit`. None if the text is not a duration."""
-    match = _DURATION.match(text)
-    return float(match[1]) * _UNITS[match[2] or unit] if match else None
+def milliseconds(text: str) -> float | None:
+    """`80ms`, `+2s`, `1m`, or a bare number. None if the text is not a duration."""
+    return parse_duration(text, unit="ms", bare="ms", signed=True)
 
 
 @dataclass(frozen=True, slots=True)

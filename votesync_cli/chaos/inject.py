@@ -9,8 +9,8 @@ from typing import Any
 from node_runtime.net.kept_faults import FAULTS, forget
 from votesync_cli.chaos.fault_words import KINDS, Injection, Request, parse_fault
 from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.context import each
 from votesync_cli.engines.node_status import ask_node, ask_nodes, why_silent
+from votesync_cli.engines.polling import each
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Part, Table

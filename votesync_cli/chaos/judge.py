@@ -13,8 +13,8 @@ from typing import Any
 from node_runtime.client.history import now_mono, read_events
 from votesync_cli.chaos.results import Counts, Entry, Outcome
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import each
 from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.polling import each
 from votesync_cli.engines.readiness import obstacles
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files

@@ -17,9 +17,10 @@ from votesync_cli.chaos.inject import ask_each, having
 from votesync_cli.chaos.plan import ROLES, PlannedFault, moments, requests, victims
 from votesync_cli.chaos.results import Outcome
 from votesync_cli.engines.base import ENDED, Engine
-from votesync_cli.engines.context import each, say
 from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.polling import each
 from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.project.project_files import give
 

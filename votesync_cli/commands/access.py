@@ -18,8 +18,9 @@ from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Observed
-from votesync_cli.engines.context import open_project, read_project, say
+from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.errors import CommandFailed
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import HISTORY, unusable
 from votesync_cli.result import Answer, File

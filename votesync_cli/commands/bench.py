@@ -18,9 +18,10 @@ import typer
 
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import open_project, running_nodes, say
+from votesync_cli.engines.context import open_project, running_nodes
 from votesync_cli.flags import duration
 from votesync_cli.insight.bench import BenchResult, FileMeter, LoadPlan, report_of
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]

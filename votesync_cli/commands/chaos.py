@@ -25,10 +25,11 @@ from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import Named, verify
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.context import compose_file, open_engine, open_project, read_project, say
+from votesync_cli.engines.context import compose_file, open_engine, open_project, read_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.flags import ClusterOptions, duration
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Part, plural

@@ -14,9 +14,10 @@ from pathlib import Path
 from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import compose_file, read_project, say
+from votesync_cli.engines.context import compose_file, read_project
 from votesync_cli.engines.local.ports import is_free
 from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.result import Answer, Table, plural

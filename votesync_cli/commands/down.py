@@ -11,8 +11,10 @@ import typer
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.context import each, open_engine, read_or_bare, say
+from votesync_cli.engines.context import open_engine, read_or_bare
+from votesync_cli.engines.polling import each
 from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Said, plural

@@ -13,9 +13,11 @@ import typer
 
 from node_runtime.client.entries import Entry, Parser
 from votesync_cli.common import Common
-from votesync_cli.engines.context import POLL, is_elsewhere, joined, open_engine, read_project, say
+from votesync_cli.engines.context import is_elsewhere, joined, open_engine, read_project
+from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.flags import point_in_time
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 
 PIECE = 1024 * 1024

@@ -20,8 +20,8 @@ from typing import Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
-from votesync_cli.engines.context import say
 from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream

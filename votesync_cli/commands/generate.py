@@ -12,11 +12,12 @@ from typing import Any
 
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import compose_file, name_of, say, sources
+from votesync_cli.engines.context import compose_file, name_of, sources
 from votesync_cli.engines.docker.build_context import image_name, write_context
 from votesync_cli.engines.docker.connection import is_rootless
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.flags import ClusterOptions, ForceOption
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import Authorship, ComposeProject, authorship, load, read_text, render, settings_of
 from votesync_cli.project.document import Document
 from votesync_cli.project.project_files import (
@@ -29,7 +30,7 @@ from votesync_cli.project.project_files import (
     unusable,
     write_file,
 )
-from votesync_cli.project.spec import ClusterSpec, spec_from
+from votesync_cli.project.spec import ClusterSpec, flag_of, spec_from
 from votesync_cli.result import Said, plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
@@ -73,13 +74,13 @@ def drafted(common: Common, cluster: ClusterOptions, *, force: bool, anew: bool 
     """
     # Several hosts have no directory in common, and other machines reach their ports.
     on_hosts = {"copies": True, "listen": "0.0.0.0"} if common.engine in choice.ELSEWHERE else {}
-    asked, old = on_hosts | cluster.given(), _existing(common, force=force)
+    asked, old = on_hosts | cluster, _existing(common, force=force)
     whose = authorship(old) if old is not None else None
     known = _settings(common, old, force=force or anew) if old else {}
     settings = {} if anew else known
     if old is not None and whose in OTHERS and not force:
         different = sorted(name for name, value in asked.items() if settings.get(name) != value)
-        changed = [f"--{name.removesuffix('_ms').replace('_', '-')}" for name in different]
+        changed = [flag_of(name) for name in different]
         if not anew and not changed:
             return Draft(old, _parsed(common, old), False, whose)
         raise UsageError(

@@ -8,11 +8,13 @@ from votesync_cli.chaos.fault_words import ROLES
 from votesync_cli.chaos.inject import nodes_with
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.context import each, existing, open_project, say
+from votesync_cli.engines.context import existing, open_project
 from votesync_cli.engines.membership import hand_over
 from votesync_cli.engines.node_status import why_silent
+from votesync_cli.engines.polling import each
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.flags import NodesArgument
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder

@@ -10,11 +10,12 @@ import typer
 
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import open_project, say
+from votesync_cli.engines.context import open_project
 from votesync_cli.engines.membership import converge
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import TimeoutOption
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder

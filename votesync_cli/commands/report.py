@@ -11,7 +11,7 @@ import typer
 
 from votesync_cli.commands.verify import Named, current, recorded
 from votesync_cli.common import Common
-from votesync_cli.engines.context import compose_file, name_of, read_project, say
+from votesync_cli.engines.context import compose_file, name_of, read_project
 from votesync_cli.errors import Inconclusive
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.report.clients import Clients, OrderReader, Overtaking, clients
@@ -24,6 +24,7 @@ from votesync_cli.insight.report.plots import plots
 from votesync_cli.insight.report.tables import headline
 from votesync_cli.insight.timeline.diagram import Violation
 from votesync_cli.insight.timeline.verdict import failures, mark, offsets_of
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.result import Answer

@@ -12,8 +12,9 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.engines.context import open_engine, read_or_bare, say
+from votesync_cli.engines.context import open_engine, read_or_bare
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.progress import say
 from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.gather import Budget

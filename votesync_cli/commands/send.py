@@ -26,9 +26,10 @@ from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, Finished
-from votesync_cli.engines.context import open_project, running_nodes, say
+from votesync_cli.engines.context import open_project, running_nodes
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.flags import TimeoutOption
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.result import Answer, plural
 

@@ -20,10 +20,12 @@ from votesync_cli.commands.follow import follow as follow_on
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
-from votesync_cli.engines.context import POLL, last_lines, open_project, say
+from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import RunOption, point_in_time
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.sources import layout, meant, nodes_of, vote_logs

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from votesync_cli.common import Common
-from votesync_cli.engines.context import name_of, say
+from votesync_cli.engines.context import name_of
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.timeline.diagram import EVERYTHING, Choice, Timeline
@@ -19,6 +19,7 @@ from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_da
 from votesync_cli.insight.timeline.shiviz import shiviz as as_shiviz
 from votesync_cli.insight.timeline.svg import svg as as_svg
 from votesync_cli.insight.timeline.verdict import Failure, failures, mark, offsets_of, read_verdict
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.runs import store

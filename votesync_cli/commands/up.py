@@ -15,13 +15,14 @@ from votesync_cli.commands.generate import drafted, save
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine, NodeStatus, Observed
-from votesync_cli.engines.context import flags_of, open_engine, read_project, say
+from votesync_cli.engines.context import flags_of, open_engine, read_project
 from votesync_cli.engines.membership import converge
 from votesync_cli.engines.plan import Operation, changes, plan
 from votesync_cli.engines.readiness import leader
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.flags import ClusterOptions, ForceOption, TimeoutOption
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.services import OUTPUT
@@ -62,7 +63,7 @@ def up(
       votesync up --nodes 7         adds or removes nodes of a running cluster
       votesync up --dry-run         only show what would change, and why
     """
-    draft, asked = drafted(common, cluster, force=force, fresh=fresh), cluster.given() | ({"fresh": True} if fresh else {})
+    draft, asked = drafted(common, cluster, force=force, fresh=fresh), cluster | ({"fresh": True} if fresh else {})
     project = draft.project
     with open_engine(common, project) as engine:
         _refuse_elsewhere(project, engine)

@@ -16,7 +16,8 @@ import typer
 from node_runtime import platform
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.common import Common
-from votesync_cli.engines.context import POLL, bring_files, compose_file, open_engine, read_project, whole_log
+from votesync_cli.engines.context import bring_files, compose_file, open_engine, read_project, whole_log
+from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.compose_file import ComposeProject

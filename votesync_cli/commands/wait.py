@@ -11,10 +11,12 @@ import typer
 
 from votesync_cli.common import Common
 from votesync_cli.engines.base import ENDED, Engine, Observed
-from votesync_cli.engines.context import POLL, last_lines, open_project, say
+from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import why_idle
+from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
 from votesync_cli.flags import seconds
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer
 

@@ -4,48 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextvars import ContextVar
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, Observed, Progress
+from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project import compose_file as files
 from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.project.sources import Sources, find
-
-T = TypeVar("T")
-
-POLL = 0.2  # seconds between two checks of a condition that is waited for
-
-
-def _print(text: str) -> None:
-    with contextlib.suppress(OSError):  # a closed pipe or terminal
-        sys.stderr.write(text + "\n")
-        sys.stderr.flush()
-
-
-_listener: ContextVar[Progress] = ContextVar("listener", default=_print)
-
-
-def say(text: str) -> None:
-    """Tell a line of progress: on stderr, since stdout is for data. Nothing fails if nobody reads it."""
-    _listener.get()(text)
-
-
-@contextlib.contextmanager
-def told_to(listener: Progress) -> Iterator[None]:
-    """Let `listener` have the progress of this block, instead of stderr."""
-    token = _listener.set(listener)
-    try:
-        yield
-    finally:
-        _listener.reset(token)
 
 
 def sources(common: Common) -> Sources:
@@ -166,22 +136,6 @@ def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
     raise CommandFailed(
         f"{name} does not exist in project {project.name} on the {engine.name} engine.", "Start it with `votesync up`."
     )
-
-
-def each(items: Sequence[str], ask: Callable[[str], T]) -> dict[str, T | VotesyncError]:
-    """Query several services at once. An error is the result for the service that caused it."""
-    from concurrent.futures import ThreadPoolExecutor
-
-    def asked(item: str) -> T | VotesyncError:
-        try:
-            return ask(item)
-        except VotesyncError as error:
-            return error
-
-    if not items:
-        return {}
-    with ThreadPoolExecutor(min(8, len(items))) as pool:
-        return dict(zip(items, pool.map(asked, items), strict=True))
 
 
 def whole_log(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:

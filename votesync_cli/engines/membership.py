@@ -10,8 +10,9 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import POLL, say
+from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import TimedOut, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project.authority import open_authority
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.spec import PEER_PORT, node_service

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from votesync_cli.engines.base import Engine, NodeStatus, Observed
-from votesync_cli.engines.context import each
+from votesync_cli.engines.polling import each
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.project.compose_file import ComposeProject
 

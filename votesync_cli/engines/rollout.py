@@ -7,12 +7,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from votesync_cli.engines.base import ENDED, Engine, NodeStatus, Observed
-from votesync_cli.engines.context import POLL, last_lines, say
+from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.membership import hand_over
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.plan import Operation, rollback
+from votesync_cli.engines.polling import POLL
 from votesync_cli.engines.readiness import beyond_repair, obstacles
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import plural
 

@@ -37,10 +37,11 @@ from votesync_cli.commands.tail import tail
 from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import Named, verify
 from votesync_cli.common import Common
-from votesync_cli.engines.context import read_project, told_to
+from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.lab.load import Load
+from votesync_cli.progress import told_to
 from votesync_cli.project.project_files import HISTORY
 from votesync_cli.project.sources import DEFAULT_FILE
 from votesync_cli.project.spec import project_name

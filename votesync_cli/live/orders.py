@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from votesync_cli.commands import fault, nodes
 from votesync_cli.common import Common
-from votesync_cli.engines.context import POLL, open_project
+from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.polling import POLL
 from votesync_cli.engines.readiness import leader
 from votesync_cli.errors import CommandFailed
 from votesync_cli.result import Said

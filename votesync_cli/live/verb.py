@@ -20,7 +20,7 @@ from votesync_cli.commands.timeline import judged_picture, kept_verdict, page, p
 from votesync_cli.commands.up import up
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import compose_file, name_of, open_engine, read_project, running_nodes, say
+from votesync_cli.engines.context import compose_file, name_of, open_engine, read_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
 from votesync_cli.insight.timeline.diagram import ARROWS
@@ -33,6 +33,7 @@ from votesync_cli.live.lesson import Lesson, offered
 from votesync_cli.live.server import Doings, Pages
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.watch import Proof, Votes
+from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import from_here
 from votesync_cli.runs.sources import gather, need_votes, note_pauses, resolved, run_of, sources

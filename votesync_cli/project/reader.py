@@ -12,14 +12,13 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
+from votesync_cli.durations import parse_duration
 from votesync_cli.project import merging
 from votesync_cli.project.document import FLATTEN, MEND, Document
 from votesync_cli.project.scalars import spelled
 from votesync_cli.project.services import Build, Healthcheck, Mount, Port, Role, Service
 from votesync_cli.project.sources import variables_of
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(us|ms|s|m|h)")
-_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
 _FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 _BOOLEANS = {"true": True, "yes": True, "on": True, "y": True, "false": False, "no": False, "off": False, "n": False}
@@ -69,10 +68,9 @@ def _command(value: Any) -> tuple[str, ...]:
 def _seconds(value: Any) -> float:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value)
-    text = str(value).strip()
-    if not text or _DURATION.sub("", text):
+    if (seconds := parse_duration(str(value).strip())) is None:
         raise ValueError("a duration such as 500ms or 1m30s")
-    return sum(float(number) * _SECONDS[unit] for number, unit in _DURATION.findall(text))
+    return seconds
 
 
 def _number(value: Any) -> int:

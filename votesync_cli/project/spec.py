@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
-from typing import Any
+from dataclasses import dataclass, field, fields
+from typing import Any, Literal
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, parse_peers
@@ -42,41 +42,56 @@ def client_service(client: int) -> str:
     return f"client_{client + 1}"
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSpec:
-    """The shape of a cluster. Durations are in milliseconds, `rate` in messages per second (0: no limit; None: `WATCHED`).
+def _option(default: object, usage: str, help: str) -> Any:
+    """A setting that is an option of `up` and `generate`. `usage` has its flags, and the name of its value."""
+    return field(default=default, metadata={"usage": usage, "help": help})
 
-    `clients` is None for one client a node. `listen` is the address on which nodes are published, by default one that only this
-    machine reaches. With any other, nodes speak TLS, unless the cluster is `insecure`.
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterSpec(Tunables):
+    """The settings of a cluster. Options, keywords of `Cluster` and `x-votesync` in the compose file all come from this table.
 
     Raises: UsageError that names the option with an invalid value.
     """
 
     cluster: str
-    nodes: int = 5
-    clients: int | None = None
-    messages: int = 50
-    rate: float | None = None
-    in_flight: int = 1
-    writer: str = "turns"
-    round_window_ms: float = 10.0
-    election_min_ms: float = 400.0
-    election_max_ms: float = 800.0
-    heartbeat_ms: float = 80.0
-    base_image: str = DEFAULT_BASE_IMAGE
-    publish: int | None = None
-    listen: str | None = None
-    tls: bool = False
-    insecure: bool = False
-    faults: bool | None = None
+    nodes: int = _option(5, "--nodes -N N", "Number of nodes, 1 to 64")
+    clients: int | None = _option(None, "--clients N", "Number of clients; default: one per node")
+    messages: int = _option(50, "--messages N", "Messages per client")
+    rate: float | None = _option(
+        None, "--rate R", "Messages per second and client, 0: no limit; default: 1, or 0 with --messages or --in-flight"
+    )
+    in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client")
+    writer: Literal["turns", "winner"] = _option(
+        "turns", "--writer", "Who writes a round: each node its own messages (turns), or one node all of them (winner)"
+    )
+    base_image: str = _option(
+        DEFAULT_BASE_IMAGE, "--base-image IMAGE", "Any image with Python 3.11 or newer (or VOTESYNC_BASE_IMAGE)"
+    )
+    publish: int | None = _option(
+        None, "--publish PORT", "Publish node I on port PORT+I of this machine; default: not published"
+    )
+    listen: str | None = _option(
+        None, "--listen ADDRESS", "Publish nodes on this address, such as 0.0.0.0, so that other machines can connect over TLS"
+    )
+    tls: bool = _option(False, "--tls/--no-tls", "Use TLS and a token even if only this machine can connect")
+    insecure: bool = _option(
+        False, "--insecure/--no-insecure", "Let other machines connect without TLS or a token, so that anybody there can write"
+    )
+    faults: bool | None = _option(None, "--faults/--no-faults", "Allow faults in links and clocks; default: unless --insecure")
+    copies: bool = _option(
+        False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"
+    )
+    keep: Literal["all", "recent"] = _option(
+        "all", "--keep", "Keep whole journals (all), or delete what is behind a checkpoint (recent, needs --copies)"
+    )
+    node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
+    node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
+    node_dir: str = "."
+    first: int | None = None  # how many nodes the cluster started with, if that was another number
     image: str = "votesync-node:latest"
     uid: int = 1000
     gid: int = 1000
-    copies: bool = False
-    node: str | None = None
-    node_image: str | None = None
-    node_dir: str = "."
-    first: int | None = None  # how many nodes the cluster started with, if that was another number
 
     def __post_init__(self) -> None:
         check_range("--nodes", self.nodes, 1, MAX_NODES)
@@ -86,11 +101,15 @@ class ClusterSpec:
         check_range("--in-flight", self.in_flight, 1, 65_536)
         if self.publish is not None:
             check_range("--publish", self.publish, 1, 65_535 - MAX_NODES)
-        self._check_doors()
+        self._check_access()
         if self.is_foreign:
             check_range("--nodes with --node", self.nodes, 1, MOST_LINKED)
             if self.copies:
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
+        if self.keep == "recent" and not self.copies:
+            raise UsageError(
+                "--keep recent requires that each node has its own copy of the file.", "Add --copies, or use --keep all."
+            )
         if self.node is not None and not self.node_command:
             raise UsageError("--node is empty.", 'Name the command that starts a node: --node "python my_node.py".')
         for option, image in (("--base-image", self.base_image), ("--node-image", self.node_image or self.base_image)):
@@ -99,12 +118,12 @@ class ClusterSpec:
         try:
             NodeConfig.from_env(self.node_environment(0))
         except ConfigError as error:
-            takes = _VARIABLE.sub(lambda name: f"{_option(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
-            raise UsageError(f"{_option(error.variable)} cannot be {_shown(error.got)}.", f"It must be {takes}.") from None
+            takes = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
+            raise UsageError(f"{flag_of(error.variable)} cannot be {_shown(error.got)}.", f"It must be {takes}.") from None
         except KeyError:
             raise UsageError(f"--writer cannot be {self.writer!r}.", "It must be turns or winner.") from None
 
-    def _check_doors(self) -> None:
+    def _check_access(self) -> None:
         if self.listen is not None and not _ADDRESS.match(self.listen):
             raise UsageError(
                 f"--listen {self.listen!r} is not an IPv4 address.", "Use 0.0.0.0 for all addresses of this machine."
@@ -160,12 +179,8 @@ class ClusterSpec:
             data_dir="/data",
             policy=Policy[self.writer.upper()],
             faults_allowed=self.takes_faults,
-            tunables=Tunables(
-                round_window_ms=self.round_window_ms,
-                election_min_ms=self.election_min_ms,
-                election_max_ms=self.election_max_ms,
-                heartbeat_ms=self.heartbeat_ms,
-            ),
+            tunables=self,
+            keep=self.keep,
             tls=TlsFiles(f"{KEYS}/ca.pem", f"{KEYS}/cert.pem", f"{KEYS}/key.pem") if self.is_secured else None,
             token_file=f"{KEYS}/token" if self.is_secured else None,
             has_copy=self.copies,
@@ -227,47 +242,29 @@ class ClusterSpec:
 
     def settings(self) -> dict[str, Any]:
         """The content of `x-votesync` in the compose file, which a later `up` starts from."""
-        left_out = {name for name in _IF_SET if getattr(self, name) == _DEFAULTS[name]}
-        left_out |= set() if self.is_foreign else {*_NODE_SETTINGS}
-        return {name: getattr(self, name) for name in SETTINGS if name not in left_out}
+        always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.is_foreign else set())
+        values = {name: getattr(self, name) for name in SETTINGS}
+        return {name: value for name, value in values.items() if name in always or value != SETTINGS[name].default}
 
 
-SETTINGS = (
-    "cluster",
-    "nodes",
-    "clients",
-    "messages",
-    "rate",
-    "in_flight",
-    "writer",
-    "round_window_ms",
-    "election_min_ms",
-    "election_max_ms",
-    "heartbeat_ms",
-    "base_image",
-    "publish",
-    "listen",
-    "tls",
-    "insecure",
-    "faults",
-    "copies",
-    "node",
-    "node_image",
-    "node_dir",
-    "first",
-)
-_NODE_SETTINGS = ("node", "node_image", "node_dir")  # only in the file if there is such a node
-_IF_SET = ("rate", "copies", "listen", "tls", "insecure", "faults", "first")  # only in the file if they are not the default
-_DEFAULTS = {field.name: field.default for field in fields(ClusterSpec)}
+# What the compose file remembers, the node's tunables last. Most are stored only if they differ from their default.
+SETTINGS = {
+    setting.name: setting
+    for setting in sorted(fields(ClusterSpec), key=lambda setting: setting in fields(Tunables))
+    if setting.name not in {"image", "uid", "gid"}
+}
+OPTIONS = {name: setting for name, setting in SETTINGS.items() if setting.metadata.get("help")}
+_ALWAYS_STORED = {"nodes", "clients", "messages", "in_flight", "writer", "base_image", "publish"}
+_ALWAYS_STORED |= {tunable.name for tunable in fields(Tunables)} & OPTIONS.keys()
 
 
 def _shown(value: object) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-def _option(variable: str) -> str:
-    """The option that sets a node's variable: ELECTION_MIN_MS is --election-min."""
-    return "--" + variable.lower().replace("_", "-").removesuffix("-ms")
+def flag_of(name: str) -> str:
+    """The option for a setting or a node's variable: ELECTION_MIN_MS is --election-min. Without an option, the name."""
+    return "--" + name.lower().replace("_", "-").removesuffix("-ms") if name.lower() in OPTIONS else name
 
 
 def spec_from(
@@ -279,7 +276,7 @@ def spec_from(
 
     Raises: UsageError.
     """
-    values = {name: settings.get(name, _DEFAULTS[name]) for name in SETTINGS if name != "cluster"}
+    values = {name: settings.get(name, setting.default) for name, setting in SETTINGS.items() if name != "cluster"}
     values |= {name: value for name, value in asked.items() if value is not None}
     if values["rate"] is None and any(asked.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0

@@ -5,19 +5,18 @@ Open runs stay, and so does the latest one unless asked otherwise. Links are rem
 
 from __future__ import annotations
 
-import re
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from votesync_cli.durations import parse_duration
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
 
-_AGE = re.compile(r"(\d{1,6}(?:\.\d{1,3})?)(s|m|h|d|w)?\Z")
 _GRAVE = ".removing-"
-_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
+_OLDEST = timedelta(weeks=1_000_000).total_seconds()
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +38,10 @@ def age_of(text: str) -> timedelta:
 
     Raises: UsageError.
     """
-    match = _AGE.match(text)
-    if match is None:
+    age = parse_duration(text, bare="d")
+    if age is None or age >= _OLDEST:
         raise UsageError(f"--older-than cannot be {text!r}.", "It must be an age such as 12h, 7d or 2w.")
-    return timedelta(seconds=float(match[1]) * _UNITS[match[2] or "d"])
+    return timedelta(seconds=age)
 
 
 def choose(

@@ -21,9 +21,9 @@ from typing import Any, NamedTuple, TypeVar
 
 from node_runtime.client.history import now_mono
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import say
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import store

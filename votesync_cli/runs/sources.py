@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.common import Common
-from votesync_cli.engines.context import bring_files, compose_file, name_of, open_engine, read_project, say, whole_log
+from votesync_cli.engines.context import bring_files, compose_file, name_of, open_engine, read_project, whole_log
 from votesync_cli.engines.local import logs
 from votesync_cli.errors import EnvironmentFault, Inconclusive, UsageError, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.project.spec import LINKS

@@ -21,8 +21,8 @@ from typing import Any
 
 from node_runtime import tls
 from votesync_cli.engines.base import ENDED, Finished, LogLine, Observed, Progress, Sieve
-from votesync_cli.engines.context import POLL, each, say
 from votesync_cli.engines.local import logs
+from votesync_cli.engines.polling import POLL, each
 from votesync_cli.engines.swarm import labels, mirror
 from votesync_cli.engines.swarm.code import zipped_code
 from votesync_cli.engines.swarm.create import CODE, KEYS, File, Place, service_request
@@ -32,6 +32,7 @@ from votesync_cli.engines.swarm.link import Link, connected
 from votesync_cli.engines.swarm.manager import HEARTBEAT_VARIABLE, Manager
 from votesync_cli.engines.swarm.mirror import Found
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.project.authority import Authority, open_authority
 from votesync_cli.project.project_files import MEMBERS, write_file
 from votesync_cli.project.services import ComposeProject, Service

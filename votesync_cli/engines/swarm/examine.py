@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.engines.base import Progress
-from votesync_cli.engines.context import POLL, each
+from votesync_cli.engines.polling import POLL, each
 from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.labels import Host
 from votesync_cli.errors import VotesyncError

@@ -12,7 +12,6 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.engines.context import say, told_to
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.compare import page
@@ -23,6 +22,7 @@ from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.verb import play
+from votesync_cli.progress import say, told_to
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 

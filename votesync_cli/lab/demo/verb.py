@@ -20,10 +20,10 @@ from votesync_cli import completions
 from votesync_cli.app import app
 from votesync_cli.common import Common
 from votesync_cli.engines.choice import DOCKER_ANSWERS_WITHIN
-from votesync_cli.engines.context import say
 from votesync_cli.errors import EnvironmentFault, Interrupted, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.progress import say
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.result import Answer, Table

@@ -17,7 +17,6 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.engines.context import say
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.cluster import Cluster
@@ -27,6 +26,7 @@ from votesync_cli.lab.grade.play import Player
 from votesync_cli.lab.grade.scenarios import SCENARIOS, SEATS, chosen
 from votesync_cli.lab.grade.stage import Stage
 from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
 
 NodeArgument = Annotated[

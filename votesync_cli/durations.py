@@ -1,0 +1,22 @@
+"""Reads durations, wherever they are written: in options, in faults and in compose files."""
+
+from __future__ import annotations
+
+import re
+
+_MILLISECONDS = {"us": 1e-3, "µs": 1e-3, "ms": 1, "s": 1e3, "min": 60e3, "m": 60e3, "h": 3600e3, "d": 86_400e3, "w": 604_800e3}
+_PART = re.compile(rf"(\d+(?:\.\d+)?)({'|'.join(_MILLISECONDS)})")
+
+
+def parse_duration(text: str, *, unit: str = "s", bare: str = "", signed: bool = False) -> float | None:
+    """How many `unit` a text such as `80ms`, `1m30s` or `7d` is; None if it is not a duration.
+
+    `bare` is the unit of a number that has none; without it, a unit is required. `signed` allows `+2s` and `-2s`.
+    """
+    sign = text[0] if signed and text.startswith(("+", "-")) else ""
+    text = text.removeprefix(sign)
+    if text.replace(".", "").isdecimal():
+        text += bare
+    if not text or _PART.sub("", text):
+        return None
+    return sum(float(sign + number) * _MILLISECONDS[name] for number, name in _PART.findall(text)) / _MILLISECONDS[unit]
