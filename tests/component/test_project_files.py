@@ -15,7 +15,7 @@ from node_runtime.disk.journal import JOURNAL_DIR, LOCK_NAME
 from node_runtime.disk.shared_file import MARK_DIR, OUTPUT_NAME, REPLACED
 from node_runtime.disk.term_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
-from votesync_cli.commands.generate import drafted
+from votesync_cli.actions.draft import drafted
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError

@@ -16,11 +16,11 @@ import pytest
 
 from tests.component.local_projects import node, project, service
 from tests.component.memory_engine import MemoryEngine
+from votesync_cli.actions.draft import drafted
+from votesync_cli.actions.start import as_it_ran
 from votesync_cli.chaos.inject import FaultDone, heal
 from votesync_cli.commands import fault, verify
 from votesync_cli.commands.down import stop_all
-from votesync_cli.commands.generate import drafted
-from votesync_cli.commands.up import as_it_ran
 from votesync_cli.common import Common
 from votesync_cli.engines.base import LogLine, Sieve
 from votesync_cli.engines.plan import Operation

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
-from votesync_cli.commands.up import carry_out, refuse_outage
+from votesync_cli.actions.start import carry_out, refuse_outage
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import changes, plan

@@ -15,13 +15,13 @@ import typer
 from node_runtime.net.faults import INNER_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli import completions
+from votesync_cli.actions.start import start_cluster
 from votesync_cli.chaos import judge
 from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
 from votesync_cli.chaos.inject import PATIENCE, takes_faults
 from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, schedule, without_roles
 from votesync_cli.chaos.results import ChaosResult, doubts_of, time_line
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import Named, verify
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, Observed
@@ -111,7 +111,7 @@ def _started(common: Common, nodes: int | None) -> ComposeProject:
                     raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
                 refuse_half(project, found)
                 return project
-    up(common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True))
+    start_cluster(common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True))
     project = read_project(common)
     say(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project

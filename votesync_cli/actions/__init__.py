@@ -1,0 +1,1 @@
+"""What verbs do to a cluster, without options or output, so that no verb has to call another one."""

@@ -1,0 +1,183 @@
+"""Creates a cluster, or brings a running one up to date, and rolls back if that fails."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, NamedTuple
+
+from votesync_cli.actions.draft import drafted, save
+from votesync_cli.common import Common
+from votesync_cli.engines import choice
+from votesync_cli.engines.base import Engine, NodeStatus, Observed
+from votesync_cli.engines.context import open_engine, read_project
+from votesync_cli.engines.membership import converge
+from votesync_cli.engines.plan import Operation, changes, plan
+from votesync_cli.engines.rollout import Rollout
+from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
+from votesync_cli.progress import say
+from votesync_cli.project import project_files
+from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.spec import node_service
+from votesync_cli.runs import recorder
+
+
+class Started(NamedTuple):
+    """What was changed on which engine, and the status of the nodes if they were waited for."""
+
+    project: ComposeProject
+    engine: str
+    changes: Sequence[Operation]
+    nodes: Sequence[NodeStatus] | None
+
+
+def start_cluster(
+    common: Common,
+    options: Mapping[str, Any],
+    *,
+    force: bool = False,
+    timeout: float = 60.0,
+    wait: bool = True,
+    rollback: bool = True,
+    fresh: bool = False,
+) -> Started:
+    """Write the compose file for these settings of `ClusterSpec`, and run it.
+
+    Raises: VotesyncError.
+    """
+    draft = drafted(common, options, force=force, fresh=fresh)
+    project = draft.project
+    with open_engine(common, project) as engine:
+        refuse_second_engine(project, engine)
+        with choice.alone(project):
+            run, before = Rollout(engine, project, time.monotonic() + timeout), engine.observe(project)
+            steps = plan(project, before)
+            if wait and rollback and not fresh:
+                refuse_outage(steps, before)
+            _settle_data(engine, project, before, fresh=fresh, wait=wait)
+            previous = as_it_ran(common, project)
+            save(common, draft)
+            begun = recorder.begin(engine, previous, steps, anew=not before)
+            run.before_removal = partial(recorder.last_words, engine, previous, begun)
+            with recorder.open_after(engine, project, {**options, "fresh": True} if fresh else options, begun):
+                nodes = carry_out(run, steps, before, wait=wait, rollback=rollback)
+            return Started(project, engine.name, changes(steps), nodes)
+
+
+def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:
+    """The project by the file that is about to be replaced, which says where its evidence is; the new one if there is none."""
+    try:
+        return read_project(common)
+    except VotesyncError:
+        return project
+
+
+def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> None:
+    """Refuse to replace nodes while another one cannot answer: `up` would fail, and its rollback remove those that worked.
+
+    Raises: CommandFailed.
+    """
+    silent = {found.service: found.problem for found in before if found.role == "node" and found.problem}
+    if silent and any(step.kind == "recreate" and step.role == "node" and step.service not in silent for step in steps):
+        name, problem = next(iter(silent.items()))
+        raise CommandFailed(
+            f"The nodes have to be created anew, but {name} would not come back: {problem}",
+            "Wait until it can, or go on without it: `votesync up --no-wait`.",
+        )
+
+
+def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
+    """Refuse to run the same nodes on a second engine, where they would use the same journals."""
+    noted = choice.noted_engine(project)
+    if noted is None or noted == engine.name:
+        return
+    try:
+        other = choice.open_engine(noted)
+    except VotesyncError:
+        return  # probably nothing runs there, and the journals are locked anyway
+    with contextlib.closing(other):
+        if other.observe(project):
+            raise CommandFailed(
+                f"Project {project.name} already exists on the {noted} engine.",
+                f"Omit --engine, or run `votesync down --engine {noted}` first.",
+            )
+
+
+def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
+    """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
+    project_files.check_free(project, {found.service for found in before if found.state in {"running", "restarting", "paused"}})
+    if not fresh:
+        project_files.check(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
+        project_files.check_majority(project, {found.service for found in before if _is_running_node(found)})
+        return
+    if before:
+        raise CommandFailed(
+            f"--fresh requires that the cluster is removed, but {project.name} still exists.", "Run `votesync down` first."
+        )
+    for line in (*project_files.move_aside(project, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}"), *engine.discard(project)):
+        say(line)
+
+
+def _is_running_node(found: Observed) -> bool:
+    return found.role == "node" and found.state == "running"
+
+
+def carry_out(
+    run: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
+) -> Sequence[NodeStatus] | None:
+    """Start the nodes, wait until they are ready, start the clients. If anything stops it, even Ctrl-C, it is rolled back."""
+    engine, project = run.engine, run.project
+    try:
+        choice.note_engine(project, engine.name)
+        started = time.monotonic()
+        engine.prepare(project, say)
+        run.deadline += time.monotonic() - started  # building an image is not what --timeout is for
+        project_files.note_members(project)
+        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if has_changed(project) else []
+        run.carry_out([step for step in steps if (step.role != "client" or step.kind == "remove") and step not in leaving])
+        if has_changed(project):
+            rollback = False  # who is a member is decided by the cluster, and what was decided stays
+            check: Callable[[], None] = partial(run.check_alive, "node") if wait else lambda: None
+            ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]
+            converge(engine, project, run.deadline, partial(_retire, run, leaving), leaving=ids, check=check)
+        nodes = run.await_ready() if wait else None
+        run.carry_out([step for step in steps if step.role == "client" and step.kind != "remove"])
+        if wait:
+            run.check_alive("client")
+    except (VotesyncError, KeyboardInterrupt) as error:
+        if rollback:
+            _roll_back(run, alone=not before)
+        if isinstance(error, KeyboardInterrupt):
+            ending = "the changes were rolled back" if rollback else "what was already started keeps running"
+            raise Interrupted(f"Interrupted: {ending}.", "Run `votesync up` to try again.") from None
+        raise
+    return nodes
+
+
+def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
+    """A node is no member any more: remove it, and keep its journal where nobody starts with it again."""
+    service = node_service(node)
+    for line in run.engine.discard(run.project, [service]):
+        say(line)
+    run.carry_out([step for step in leaving if step.service == service])
+    project_files.retire(run.project, service, node, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}")
+
+
+def has_changed(project: ComposeProject) -> bool:
+    """Whether the cluster has, or is to have, other members than it started with."""
+    return "first" in project.settings
+
+
+def _roll_back(run: Rollout, *, alone: bool) -> None:
+    """Undo what this run did. Raises: Interrupted after a second Ctrl-C."""
+    try:
+        run.undo(alone=alone)
+        if alone:
+            choice.note_engine(run.project, None)
+            if run.engine.name not in choice.ELSEWHERE:
+                project_files.forget_members(run.project)
+    except KeyboardInterrupt:
+        raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None
