@@ -71,9 +71,11 @@ class SessionQueue(deque[Pending]):
     forwarded once more without any.
     """
 
-    first = 0
-    since = 0
-    again = 0
+    __slots__ = ("again", "first", "since")
+
+    first: int
+    since: int
+    again: int
 
     @property
     def session(self) -> str:
@@ -196,6 +198,15 @@ class Intake:
         Returns the messages before which a number is missing, as far as this node knows (rule 36).
         """
         self.coming = 0  # all that came is submitted in one step
+        if len(messages) == 1:  # the short way for the next message of a session that has no other one waiting
+            _, _, session, seq, block = message = messages[0]
+            if session not in self.queues and seq == self._sessions.last(session) + 1:
+                queue = self.queues[session] = SessionQueue((_pending((message, client)),))
+                queue.first, queue.since, queue.again = seq, now, now + self._retry
+                self.count += 1
+                self.bytes += len(block)
+                self.outbox.append(message)
+                return []
         if len(messages) == 1 or is_run(messages):
             return self._submit_run(messages, client, written, now)
         runs = groupby(enumerate(messages), lambda item: (item[1].session, item[1].seq - item[0]))
@@ -265,14 +276,15 @@ class Intake:
         self._settled = now
         cursor = self._cursor
         if cursor is None or cursor.round.index != round_.index:
-            wanted = [self.queues.get(span.session) for span in round_.sessions]
+            wanted = list(map(self.queues.get, map(_session_of, round_.sessions)))
             if not any(wanted):
                 return
             cursor = self._cursor = _Cursor(round_, wanted, [span.first for span in round_.sessions], round_.offset)
         for place, offsets in cursor.advance(last).items():
             queue = cursor.wanted[place]
             if queue:
-                self._settle_session(queue, cursor.seqs[place], round_, offsets)
+                if len(queue) > 1 or not self._settle_single(queue, cursor.seqs[place], round_, offsets[0]):
+                    self._settle_session(queue, cursor.seqs[place], round_, offsets)
                 queue.since = self._answered = now
                 queue.again = now + self._retry
             cursor.seqs[place] += len(offsets)
@@ -284,6 +296,18 @@ class Intake:
                     self._answer_before(queue, first + count)
                 if queue is not None and not queue:
                     del self.queues[session]
+
+    def _settle_single(self, queue: SessionQueue, seq: int, round_: Round, offset: int) -> bool:
+        """The short way for a queue of one message; False unless it is at this offset, and only its sender waits for it."""
+        (_, _, session, wanted, block), client = queue[0]
+        if wanted != seq or self._also or not round_.encoded.startswith(block, offset - round_.offset + round_.body):
+            return False
+        queue.pop()
+        queue.first += 1
+        self.count -= 1
+        self.bytes -= len(block)
+        self.answers.append(_accepted((client, session, [(seq, round_.index, offset)], False)))
+        return True
 
     def _settle_session(self, queue: SessionQueue, seq: int, round_: Round, offsets: list[int]) -> None:
         """The round's messages seq, seq + 1, … are in the file at these offsets."""

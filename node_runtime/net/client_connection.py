@@ -61,6 +61,7 @@ TRANSITIONS: dict[State, dict[Event, State]] = {  # an event that is not listed 
     State.REFUSED: {Event.CLOSES: State.CLOSED},
     State.CLOSED: {},
 }
+_OPEN, _ENDED, _CLOSED = State.OPEN, State.ENDED, State.CLOSED  # for each message; an enum is slow to look them up
 _READS = State.OPEN, State.REFUSED  # tuples: the hash of an enum's member is a call
 _WORKS = State.OPEN, State.WAITING, State.ENDED
 _IS_OVER = State.REFUSED, State.CLOSED
@@ -113,8 +114,19 @@ class ClientConnection(asyncio.BufferedProtocol):
             if self._lingered > MAX_LINGER:
                 self.abort()
             return
-        data = bytes(gateway.inboxes.buffer[:nbytes])
-        before = len(self._inbox)
+        data = gateway.inboxes.buffer[:nbytes].tobytes()
+        before, talk = len(self._inbox), self._talk
+        is_idle = not before and self.state is _OPEN and self not in gateway.deadlines
+        if (
+            is_idle
+            and type(talk) is NativeTalk
+            and self._fragments + talk.overhead == self._forgiven
+            and talk.take_single(data)
+        ):
+            self._period = gateway.period  # there was nothing to forgive
+            if gateway.period > self._backlog_period + 1:
+                gateway.light_period = gateway.period
+            return
         self._inbox = self._inbox + data if before else data
         if self._is_limited():
             self._wait_for_turn()
@@ -223,7 +235,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def write(self) -> None:
         """Send the queued replies in one piece; a client that left too many unread is cut off."""
         out = self._out
-        if self.state is State.CLOSED or not out:
+        if self.state is _CLOSED or not out:
             return
         self._out = []
         self.seen = self._gateway.period
@@ -231,7 +243,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.cut_off()
             return
         self._transport.write("".join(out).encode())
-        if self.state is State.ENDED:
+        if self.state is _ENDED:
             self._close_if_settled()
 
     def cut_off(self) -> None:

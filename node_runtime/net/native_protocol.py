@@ -26,6 +26,7 @@ from node_runtime.protocol.client_lines import (
     read_append,
     read_request,
     read_session,
+    read_single,
 )
 from node_runtime.protocol.messages import Message, NodeId, Row
 
@@ -145,13 +146,28 @@ class NativeTalk:
         self._sink = sink
         self.added = self.overhead = 0
         self._sessions: dict[str, SessionReplies] = {}
+        self._single: Message | None = None  # the only message that waits, if `take_single` took it
         self._messages: list[Message] = []
         self._asked = 0  # `hello` requests without an answer
         self._has_room = True  # on the node
         self.rest = Rest.HALF
 
+    def take_single(self, data: bytes) -> bool:
+        """The short way for a client that sends one message and waits for it; False if `data` has to be fed instead.
+
+        With nothing else to answer, there is no order of replies to keep.
+        """
+        if self._single is not None or self._sessions or not self.is_let_in or not self._port.can_take():
+            return False
+        message = self._single = read_single(data, self._node)
+        if message is None:
+            return False
+        self._port.submit([message], self)
+        return True
+
     def feed(self, data: bytes, most: int = SLICE) -> bytes:
         """Work on the first whole lines."""
+        self._track_single()
         *lines, rest = data.split(b"\n", most)
         left = self._lines(lines) if lines else 0
         if left is None:
@@ -170,7 +186,7 @@ class NativeTalk:
 
     def is_waiting(self) -> bool:
         """See `Talk`."""
-        return self._asked > 0 or any(replies.awaiting for replies in self._sessions.values())
+        return self._asked > 0 or self._single is not None or any(replies.awaiting for replies in self._sessions.values())
 
     def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
         """See `Replies`."""
@@ -178,6 +194,12 @@ class NativeTalk:
             self.overhead += 1 + len(rows) // _OLD_AS_ONE
         else:
             self.added += len(rows)
+        single = self._single
+        if single is not None and len(rows) == 1 and rows[0][0] == single.seq and session == single.session:
+            self._single = None
+            self._sink.reply(ack_line(session, rows[0], again=again))
+            return
+        self._track_single()
         replies = self._sessions.get(session)
         if replies is None or not rows:
             return
@@ -188,11 +210,19 @@ class NativeTalk:
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
         """See `Replies`."""
         self.overhead += 1
+        self._track_single()
         line = error_line(code, text, session=session, seq=seq, retry=retry, expected=expected)
         replies = self._sessions.get(session) or SessionReplies(session)
         for ready in replies.failed(seq, line, submitted=True):
             self._sink.reply(ready)
         self._forget(replies)
+
+    def _track_single(self) -> None:
+        """Leave the short way: from now on, its message is answered like any other."""
+        message, self._single = self._single, None
+        if message is not None:
+            replies = self._sessions[message.session] = SessionReplies(message.session)
+            replies.submitted(Append(message.session, message.seq, message.seq, is_batch=False))
 
     def _forget(self, replies: SessionReplies) -> None:
         """Sessions with nothing to come take no memory."""
@@ -280,9 +310,9 @@ class NativeTalk:
             why = f"this node belongs to cluster {self._port.cluster}; use another node"
             raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
         self._asked += 1
-        self._port.ask_last_seq(session, partial(self._told, session))
+        self._port.ask_last_seq(session, partial(self._answer_hello, session))
 
-    def _told(self, session: str, last: int | None) -> None:
+    def _answer_hello(self, session: str, last: int | None) -> None:
         self._asked -= 1
         if last is not None:
             self._sink.reply(ok_line({"session": session, "last_seq": last}))

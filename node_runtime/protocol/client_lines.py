@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 from itertools import count, repeat
 from json.encoder import encode_basestring
 from json.scanner import make_scanner
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from node_runtime.errors import ClientProtocolError
@@ -19,8 +20,10 @@ from node_runtime.protocol.blocks import are_plain, is_session, native_blocks, t
 from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, NodeId, Row, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, its newline not counted
+_SHORT_LINE = 2048  # bytes; longer texts are checked faster by `text_fault`
 
-_known_session = lru_cache(maxsize=4096)(is_session)
+_is_valid_session = lru_cache(maxsize=4096)(is_session)
+_single_fields = itemgetter("op", "session", "seq", "time", "message")
 
 
 def _no_constant(name: str) -> object:
@@ -62,6 +65,29 @@ def read_request(line: str) -> dict[str, Any]:
     return value
 
 
+def read_single(data: bytes, node: NodeId) -> Message | None:
+    """The message, if `data` is exactly one short line that appends one printable text; otherwise None.
+
+    This is what most clients send. It is a short way to the result of `read_request` and `read_append`, which judge all else.
+    """
+    if len(data) > _SHORT_LINE:
+        return None
+    try:
+        line = data.decode()
+        request, end = _scan(line, 0)
+        operation, session, seq, time, text = _single_fields(request)
+    except (ValueError, RecursionError, StopIteration, KeyError, TypeError):
+        return None
+    is_single = operation == "append" and "messages" not in request and line.find("\n") == end == len(line) - 1
+    if not (is_single and type(seq) is int and 1 <= seq <= MAX_SEQ and type(time) is int and 0 <= time <= MAX_TIME):
+        return None
+    if not (type(session) is str and len(session) <= MAX_SESSION and _is_valid_session(session)):
+        return None
+    if not (type(text) is str and text.isprintable()):
+        return None
+    return new_message((time, node, session, seq, native_blocks(node, session, ((time, text),))[0]))
+
+
 def garbage(why: str, code: str = "garbage") -> ClientProtocolError:
     """The error for anything that no client sends; the connection closes."""
     return ClientProtocolError(code, f"{why}; send one JSON object per line, see docs/PROTOCOL.md", close=True)
@@ -73,9 +99,9 @@ def read_session(request: dict[str, Any]) -> str:
     Raises: ClientProtocolError.
     """
     session = request.get("session")
-    if type(session) is not str or len(session) > MAX_SESSION or not _known_session(session):
+    if type(session) is not str or len(session) > MAX_SESSION or not _is_valid_session(session):
         takes = f"must be 1 to {MAX_SESSION} letters, digits or _ . : -"
-        raise ClientProtocolError("bad_session", f"session: {takes}", seq=_known_seq(request))
+        raise ClientProtocolError("bad_session", f"session: {takes}", seq=_valid_seq(request))
     return session
 
 
@@ -124,7 +150,7 @@ def _check_each(first: int, pairs: list[Any]) -> None:
             raise ClientProtocolError("bad_text", f"message: {fault}", seq=seq)
 
 
-def _known_seq(request: dict[str, Any]) -> int | None:
+def _valid_seq(request: dict[str, Any]) -> int | None:
     seq = request.get("seq")
     return seq if type(seq) is int and 1 <= seq <= MAX_SEQ else None
 

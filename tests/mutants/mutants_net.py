@@ -198,4 +198,21 @@ MUTANTS = (
         "if False and hmac.compare_digest(",
         ("tests/component/test_gateway_tls.py",),
     ),
+    Mutant("a single message needs no token", "87", "net/native_protocol.py", " or not self.is_let_in or ", " or ", (TALK,)),
+    Mutant(
+        "a single message may have control characters",
+        "38",
+        "protocol/client_lines.py",
+        " and text.isprintable()",
+        "",
+        ("tests/unit/test_client_lines.py",),
+    ),
+    Mutant(
+        "a single message is not compared with the log",
+        "58",
+        "core/intake.py",
+        " or not round_.encoded.startswith(block, offset - round_.offset + round_.body)",
+        "",
+        ("tests/unit/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
+    ),
 )

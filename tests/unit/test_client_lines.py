@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol import codec
 from node_runtime.protocol.blocks import native_body, render_block, text_fault
-from node_runtime.protocol.client_lines import MAX_LINE, append_requests, read_append, read_request
+from node_runtime.protocol.client_lines import MAX_LINE, append_requests, read_append, read_request, read_single
 from node_runtime.protocol.messages import MAX_MESSAGE, MAX_SEQ, MAX_TIME, Forward, Message
 
 GOOD = {"op": "append", "session": "c2", "seq": 3, "time": 368186, "message": "3"}
@@ -157,3 +157,25 @@ def test_rule_52_large_messages_are_split_over_several_lines() -> None:
 def test_rule_52_the_longest_encoded_text_fits_into_a_line() -> None:
     (line,) = append_requests("x" * 64, MAX_SEQ, [(MAX_TIME, '"' * MAX_MESSAGE)])
     assert len(line) <= MAX_LINE
+
+
+ODD_VALUES = [None, True, 0, -1, 1.0, MAX_SEQ + 1, MAX_TIME + 1, "", "a b", "a\n", "\u2028", "\ud800", "é", "x" * 65, [], {}]
+
+
+@pytest.mark.parametrize("field", [*GOOD, "messages"])
+def test_rule_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
+    assert read_single(json.dumps(GOOD).encode() + b"\n", 4) is not None
+    for value in [*ODD_VALUES, [[1, "other"]], "x" * (MAX_MESSAGE + 1)]:
+        line = json.dumps({**GOOD, field: value})
+        message = read_single(line.encode() + b"\n", 4)
+        if message is not None:
+            request, messages = read_request(line), []
+            read_append(request, 4, messages)
+            assert (request["op"], messages) == ("append", [message])
+
+
+def test_the_short_way_takes_exactly_one_line():
+    line = json.dumps(GOOD).encode()
+    broken = line.replace(b",", b",\n", 1) + b"\n"
+    for data in (b"", line, line + b"x", line + b"\n{", (line + b"\n") * 2, broken, b"[1]\n", b"\xff\n", b"[" * 2000):
+        assert read_single(data, 4) is None

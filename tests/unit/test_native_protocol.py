@@ -340,3 +340,37 @@ def test_rule_61_requests_that_add_no_message_are_counted() -> None:
     desk.talk.failed("c2", 9, "gap", "8 comes first", True, 8)
     desk.talk.feed(b"\n")
     assert desk.talk.overhead == 6
+
+
+@given(
+    st.lists(
+        st.tuples(
+            st.sampled_from(["send", "wrong", "commit", "both", "fail", "room"]), st.sampled_from("ab"), st.integers(1, 2)
+        )
+    )
+)
+def test_the_short_way_answers_as_the_long_way_does(script):
+    short, long = Desk(), Desk()
+    for action, session, seq in [("send", "a", 1), *script]:
+        for desk in (short, long):
+            if action in ("send", "wrong"):
+                line = json.dumps(append(seq, "x" if action == "send" else "\n", session)).encode() + b"\n"
+                if desk is long or not desk.talk.take_single(line):
+                    desk.talk.feed(line)
+            elif action == "fail":
+                desk.talk.failed(session, seq, "no_quorum", "try again", True)
+            elif action == "room":
+                desk.room = not desk.room
+            else:
+                desk.talk.committed(session, rows(1, 2) if action == "both" else rows(seq, seq))
+        assert (short.replies, short.submitted, short.talk.is_waiting()) == (
+            long.replies,
+            long.submitted,
+            long.talk.is_waiting(),
+        )
+
+
+def test_rule_87_the_short_way_needs_the_token_too():
+    desk, line = Desk(), json.dumps(append(1)).encode() + b"\n"
+    assert not NativeTalk(1, desk, desk, "secret").take_single(line)
+    assert desk.talk.take_single(line)
