@@ -10,6 +10,8 @@ PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3
 VENV := .venv
 BIN := ./$(VENV)/bin
 PIP := $(BIN)/python -m pip install -qq --disable-pip-version-check --no-compile
+# Python compiles what it imports and keeps the result, even where an image says otherwise.
+unexport PYTHONDONTWRITEBYTECODE
 # These files mark what has been installed into the virtual environment.
 RUNS := $(VENV)/.votesync-runs
 TESTS := $(VENV)/.votesync-tests
