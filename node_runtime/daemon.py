@@ -19,7 +19,7 @@ from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
 from node_runtime.core.log import KEPT_BYTES, Log
 from node_runtime.core.members import is_outside
-from node_runtime.core.state import Timing
+from node_runtime.core.state import Limits, Seat, Timing
 from node_runtime.disk.faulty import Disks
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import MARK_DIR, PrefixCheck, SharedFile, claim
@@ -30,7 +30,7 @@ from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
 from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import ANY_JOURNAL, HardState, Round
+from node_runtime.protocol.messages import HardState, Round
 
 
 class PortTaken(NodeError):
@@ -70,7 +70,7 @@ def run(config: NodeConfig) -> int:
     clock, disks = Clock(), Disks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
     vote_log = LogWriter(STDOUT)
-    if config.node not in config.peers and core.state.is_new and is_outside(core.state):
+    if config.node not in config.peers and core.state.seat.is_new and is_outside(core.state):
         _say(
             f"votesync node: PEERS does not list node {config.node}, so it waits until the cluster adds it. If it is one of the"
             " first nodes, stop it and list it in PEERS.\n"
@@ -120,22 +120,29 @@ def open_node(
         copied = log.find_offset(prefix.good_until)  # the rest is written again (rule 73)
     else:
         _check_prefix(config, prefix, log.round(synced).end)
+    return _make_core(config, log, journal, synced, copied, ticks), journal, file
+
+
+def _make_core(
+    config: NodeConfig, log: Log, journal: Journal, synced: int, copied: int | None, ticks: Callable[[], int]
+) -> Core:
     hard = _standing(journal)  # the last that the disk has to do, so the first timer starts after it (rule 66)
-    return make_core(config, log, hard, synced, ticks(), copied, journal.identity, is_new=journal.is_new), journal, file
-
-
-def make_core(
-    config: NodeConfig, log: Log, hard: HardState, synced: int, now: int, copied: int | None = None,
-    journal: bytes = ANY_JOURNAL, *, is_new: bool = False,
-) -> Core:  # fmt: skip
-    """The core of a node with its tunables."""
     tunables = config.tunables
     return Core(
-        config.node, config.peers, config.policy, Timing.of(config), hard, log, random.Random(config.seed).randint, now,
-        synced=synced, copied=copied, rounds_in_flight=tunables.rounds_in_flight,
-        round_messages=tunables.round_messages, writer_turns=tunables.writer_turns, queue_messages=tunables.queue_messages,
-        journal=journal, is_new=is_new,
-    )  # fmt: skip
+        config.node,
+        config.peers,
+        config.policy,
+        Timing.of(config),
+        hard,
+        log,
+        random.Random(config.seed).randint,
+        ticks(),
+        seat=Seat(journal.identity, journal.is_new),
+        limits=Limits(tunables.rounds_in_flight, tunables.round_messages, tunables.writer_turns),
+        synced=synced,
+        copied=copied,
+        queue_messages=tunables.queue_messages,
+    )
 
 
 def _standing(journal: Journal) -> HardState:

@@ -29,7 +29,7 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import FileDiskError, SharedFileError
 from node_runtime.protocol.codec import rendered
-from node_runtime.protocol.messages import HardState, NodeId, PeerMessage, Round
+from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round
 
 COMPARE_BYTES = 4 * 1024 * 1024
 SCRUB_BYTES = 256 * 1024
@@ -43,6 +43,9 @@ REASONS = {  # why a message was refused, for people
 
 class Outside(Protocol):
     """What `Duties` needs beside the two files."""
+
+    def connect(self, members: Iterable[Member]) -> None:
+        """Connect to members that are new, and to those that have moved."""
 
     def broadcast(self, peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
         """Queue one message for several peers; `bulk`: nothing urgent may have to wait for it (rule 63)."""
@@ -80,23 +83,14 @@ class Duties:
 
         Raises: JournalFull before `rounds`, and the rest may be obeyed again; other NodeErrors: the process must end.
         """
-        back: list[Input] = []
+        if out.contacts:
+            self._outside.connect(out.contacts)
         state_us = self._save(out.state[-1]) if out.state else 0
         if out.early:
             self._send(out.early)
         if out.bulk:
             self._send(out.bulk, bulk=True)
-        persist_us = 0
-        if out.rounds:
-            self._outside.flush()  # the others fsync at the same time as this node
-            persist_us = self._persist(out.rounds)
-        if out.state or out.rounds:  # all of the log is in the journal now
-            state, last = self._core.state, self._core.state.log.last
-            persisted = Persisted(last.index, last.term, state_us + persist_us)
-            if out.rounds and (isinstance(state.role, Leader) or state.recovering):
-                back.append(persisted)
-            else:  # a follower's vote leaves with this very output: nothing else waits for its own disk
-                self._outside.with_next(persisted)
+        back = self._store(out, state_us) if out.state or out.rounds else []
         if out.replies:
             self._send(out.replies)
         back += [*map(self._copy, out.copies), *map(self._write, out.writes)]
@@ -109,8 +103,6 @@ class Duties:
         if out.check:
             self._check_size(out.check[-1])
         for event in out.trace:
-            if event["event"] == "vote" and event["ok"]:
-                event["persist_us"] = persist_us
             self._outside.trace(event)
         if out.foreign:
             raise _foreign(self._file.path, out.foreign[0])
@@ -153,10 +145,26 @@ class Duties:
         self._journal.save_state(state)
         return self._outside.ticks() - before
 
+    def _store(self, out: Output, state_us: int) -> list[Input]:
+        """Bring the journal up to date with the log; returns what the core has to hear of it at once."""
+        persist_us = 0
+        if out.rounds:
+            self._outside.flush()  # the others fsync at the same time as this node
+            persist_us = self._persist(out.rounds)
+        for event in out.trace:
+            if event["event"] == "vote" and event["ok"]:
+                event["persist_us"] = persist_us
+        state, last = self._core.state, self._core.state.log.last
+        persisted = Persisted(last.index, last.term, state_us + persist_us)
+        if out.rounds and (isinstance(state.role, Leader) or state.recovering):
+            return [persisted]
+        self._outside.with_next(persisted)  # a follower's vote leaves with this very output: nothing else waits for its disk
+        return []
+
     def _persist(self, rounds: list[Round]) -> int:
         before = self._outside.ticks()
         state = self._core.state
-        self._journal.append(rounds[0].index - 1, rounds, min(state.log.decided, rounds[-1].index), state.synced)
+        self._journal.append(rounds[0].index - 1, rounds, min(state.log.decided, rounds[-1].index), state.upto.synced)
         return self._outside.ticks() - before
 
     def _send(self, messages: Iterable[tuple[NodeId, PeerMessage]], *, bulk: bool = False) -> None:
@@ -211,7 +219,7 @@ class Duties:
 
 def _knows_all(state: CoreState) -> bool:
     """Whether the log has every round that may stand in this copy: a new node finds that of its predecessor."""
-    return not state.recovering and (state.leads or state.seen_written) and state.written <= state.log.decided
+    return not state.recovering and (state.leads or state.seen_written) and state.upto.written <= state.log.decided
 
 
 def _foreign(path: str, start: int) -> SharedFileError:

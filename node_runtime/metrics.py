@@ -33,7 +33,7 @@ class Facts(NamedTuple):
 def metrics_of(core: CoreState, facts: Facts) -> str:
     """Everything that a node tells."""
     role, counters = core.role, core.counters
-    lag = max(0, core.written - min(core.log.decided, core.in_file))
+    lag = max(0, core.upto.written - min(core.log.decided, core.in_file))
     behind = {peer: core.log.last.index - each.match for peer, each in role.peers.items()} if isinstance(role, Leader) else {}
     free = {disk: platform.free_space(path) for disk, path in facts.disks.items()}
     clients = {reason: count for (port, reason), count in facts.refused.items() if port == "client"}

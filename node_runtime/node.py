@@ -83,7 +83,7 @@ class Node:
         self._panel = FaultPanel(self._faults, config.peers, allowed=config.faults_allowed, disturb=self._disturb)
         self._faults_path = f"{config.data_dir}/{FAULTS}"
         self._disks = disks
-        self.transport = transport_for(config, self, self._faults, core.state.journal)
+        self.transport = transport_for(config, self, self._faults, core.state.seat.journal)
         self.gateway = Gateway(config, self)
         self.admin = Admin(config, self)
         self._inbox: list[Input] = []
@@ -110,10 +110,18 @@ class Node:
         self._loop = asyncio.get_running_loop()
         state = self._core.state
         self._trace(
-            "start", version=votelog.VERSION, cluster=self._config.cluster, nodes=len(state.nodes), pid=os.getpid(),
-            last=state.log.last.index, writer=state.policy.name.lower(), decided=state.log.decided, synced=state.synced,
-            recovering=state.recovering, joins=state.is_new,
-        )  # fmt: skip
+            "start",
+            version=votelog.VERSION,
+            cluster=self._config.cluster,
+            nodes=len(state.nodes),
+            pid=os.getpid(),
+            last=state.log.last.index,
+            writer=state.policy.name.lower(),
+            decided=state.log.decided,
+            synced=state.upto.synced,
+            recovering=state.recovering,
+            joins=state.seat.is_new,
+        )
         now = self._clock.steady()
         for rule in self._panel.restore(kept(self._faults_path, now), now):
             self._trace("fault", fault=rule["kind"], detail=rule)
@@ -214,10 +222,15 @@ class Node:
         """What a monitoring tool wants to know, in the text format of OpenMetrics."""
         connected = {peer: link.connected for peer, link in self.transport.links().items()}
         facts = Facts(
-            self._config.cluster, self.health()[0], self._clock.steady() - self._started,
-            self._core.state.log.decided - self._decided_before, self.gateway.connections, self._refused, connected,
+            self._config.cluster,
+            self.health()[0],
+            self._clock.steady() - self._started,
+            self._core.state.log.decided - self._decided_before,
+            self.gateway.connections,
+            self._refused,
+            connected,
             {"journal": self._config.data_dir, "file": self._config.shared_dir},
-        )  # fmt: skip
+        )
         return metrics_of(self._core.state, facts)
 
     @property
@@ -306,8 +319,6 @@ class Node:
             out = self._core.step(now, inputs)
             if out.trace:  # these events happened now, not when the disk is done
                 self._stamp = (self._clock.wall(), self._clock.steady())
-            if out.contacts:
-                self.connect(out.contacts)
             if self._core.state.log.expelled:
                 self.transport.expel(expelled(self._core.state))
             try:

@@ -23,7 +23,7 @@ def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, An
         "last": core.log.last.index,
         "written_round": core.in_file,
         "written": core.log.round(min(core.in_file, core.log.last.index)).end,
-        "synced": core.synced,
+        "synced": core.upto.synced,
         "file_error": core.file_error,
         "queue": core.intake.count,
         "sessions": len(core.log.sessions),
@@ -52,17 +52,17 @@ def health_of(core: CoreState) -> tuple[bool, str]:
     if core.recovering:
         return False, "recovering a damaged journal from the other nodes"
     if isinstance(role, Leader):
-        limit = core.now - core.timing.election_max - core.slack
+        limit = core.now - core.timing.election_max - core.election.slack
         heard = 1 + sum(progress.counts and progress.heard >= limit for progress in role.peers.values())
         if heard < majority(len(core.nodes)):
             return False, f"leader without a majority: in contact with {heard} of {len(core.nodes)} nodes"
         if core.file_error and core.file.state is not FileState.GOOD:
             return False, f"cannot write the shared file: {core.file_error}"
         return (True, "") if core.leads else (False, "new leader, nothing decided in its term yet")
-    if core.is_new and is_outside(core):
+    if core.seat.is_new and is_outside(core):
         unlisted = "" if core.me in core.first else f", because PEERS does not list node {core.me}"
         return False, f"not a member: waiting to be added to the cluster{unlisted}"
-    if core.is_stranger:
+    if core.seat.is_stranger:
         return (
             False,
             f"the members know another journal of node {core.me}: run `votesync replace {core.me}` if its disk was lost",

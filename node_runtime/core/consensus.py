@@ -16,7 +16,19 @@ from typing import Any
 from node_runtime.core import election, members, reads, replication, turns, upkeep
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
-from node_runtime.core.state import CoreState, FileCare, FileState, Follower, Leader, Question, Reads, Timing
+from node_runtime.core.state import (
+    CoreState,
+    FileCare,
+    FileState,
+    Follower,
+    Leader,
+    Limits,
+    Question,
+    Reads,
+    Seat,
+    Timing,
+    Watermarks,
+)
 from node_runtime.core.steps import (
     AddMember,
     Asked,
@@ -38,7 +50,6 @@ from node_runtime.core.steps import (
 )
 from node_runtime.protocol.budget import share
 from node_runtime.protocol.messages import (
-    ANY_JOURNAL,
     Ballot,
     Forward,
     Grant,
@@ -79,35 +90,33 @@ class Core:
         draw: Callable[[int, int], int],
         now: int,
         *,
+        seat: Seat,
+        limits: Limits,
         synced: int = 0,
         copied: int | None = None,
-        rounds_in_flight: int = 4,
-        round_messages: int = 4096,
-        writer_turns: int = 2,
         queue_messages: int = 8192,
-        journal: bytes = ANY_JOURNAL,
-        is_new: bool = False,
     ) -> None:
-        """`log` holds what the journal held; `draw(low, high)` draws an integer; round `synced` is fsynced in the file.
-
-        `nodes` are the first members; this node `is_new` if it was none of them with this `journal`. A round in which the
-        writers would have more than `writer_turns` turns each, on average, is split (`rounds.split`).
-        `copied` is None if the nodes share one file. Otherwise this node has a copy, which is right up to round `copied`.
-        """
+        """`nodes` are the first members; `log` holds what the journal held; `draw(low, high)` draws an integer."""
         self.state = CoreState(
-            me=me, first=tuple(sorted(nodes)), policy=policy, timing=timing, rounds_in_flight=rounds_in_flight,
-            round_messages=round_messages, writer_turns=writer_turns, draw=draw, log=log, term=hard.term,
-            voted_for=hard.voted_for, recovering=hard.recovering, role=Follower(0), now=now,
-            file=FileCare(now + timing.sync_every), has_copy=copied is not None,
-            intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout), journal=journal, is_new=is_new,
+            me=me,
+            first=tuple(sorted(nodes)),
+            policy=policy,
+            has_copy=copied is not None,
+            timing=timing,
+            limits=limits,
+            draw=draw,
+            term=hard.term,
+            voted_for=hard.voted_for,
+            recovering=hard.recovering,
+            role=Follower(now + draw(timing.election_min // 2, timing.election_max // 2)),
+            seat=seat,
+            log=log,
+            upto=Watermarks.at_start(log, synced, copied),
+            file=FileCare(now + timing.sync_every),
+            intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout),
             reads=Reads(number=now),
-        )  # fmt: skip
-        core = self.state
-        core.persisted = log.last.index
-        core.synced = core.written = core.settled = min(synced, log.decided)
-        if copied is not None:
-            core.synced = core.copied = core.settled = min(copied, core.written)
-        core.role = Follower(now + draw(timing.election_min // 2, timing.election_max // 2))
+            now=now,
+        )
 
     def step(self, now: int, inputs: Iterable[Input]) -> Output:
         """Process a batch of inputs at tick `now` and return everything that the driver has to do."""
@@ -116,7 +125,7 @@ class Core:
         core.out = out = Output()
         for item in inputs:
             _HANDLERS[type(item)](core, item)
-        if core.standing is not None or core.parked is not None:
+        if core.election.standing is not None or core.writer.early_grant is not None:
             _resume(core)
         if core.now >= core.role.deadline:
             _time_out(core)
@@ -136,12 +145,12 @@ class Core:
                 upkeep.look_after(core)
             if role.gathering.count:
                 replication.close_rounds(core, role)
-            if core.written < core.log.decided or core.file.state is not FileState.GOOD:
+            if core.upto.written < core.log.decided or core.file.state is not FileState.GOOD:
                 turns.lead_on(core, role)
             replication.send_ballots(core, role)
         if core.has_copy:
             upkeep.follow(core)
-        if core.settled < core.written:
+        if core.upto.answered < core.upto.written:
             turns.settle(core)
         if is_asked:
             reads.answer(core)
@@ -166,7 +175,7 @@ class Core:
             if core.file.state is FileState.UNCHECKED and core.leads:
                 due.append(core.file.due)
             return min(due)
-        due_at = min(role.deadline + core.slack, core.intake.searches.due)
+        due_at = min(role.deadline + core.election.slack, core.intake.searches.due)
         if core.has_copy and core.file.state is FileState.UNCHECKED:
             due_at = min(due_at, core.file.due)
         if core.intake.count or core.reads:
@@ -178,7 +187,7 @@ def _received(core: CoreState, item: Received) -> None:
     sender, message = item
     if isinstance(message, Invite):
         members.on_invite(core, sender, message)
-    elif sender == core.me or sender not in core.known or (core.is_new and members.is_outside(core)):
+    elif sender == core.me or sender not in core.links.seats or (core.seat.is_new and members.is_outside(core)):
         return
     elif isinstance(message, VoteRequest):
         election.on_request(core, sender, message)
@@ -195,7 +204,7 @@ def _received(core: CoreState, item: Received) -> None:
 def _stale(core: CoreState, sender: NodeId, message: PeerMessage) -> None:
     """Rule 6: ignore messages of older terms, but answer a stale leader so that it steps down (rule 31)."""
     if isinstance(message, Ballot):
-        core.out.replies.append((sender, Vote(core.term, message.request, 0, No.STALE_TERM, core.journal)))
+        core.out.replies.append((sender, Vote(core.term, message.request, 0, No.STALE_TERM, core.seat.journal)))
 
 
 def _ballot(core: CoreState, sender: NodeId, ballot: Ballot) -> None:
@@ -215,7 +224,7 @@ def _offer(core: CoreState, _: NodeId, forward: Forward) -> None:
 def _submitted(core: CoreState, item: Submitted) -> None:
     """Queue or answer messages. A gap may only seem to be one here, so the leader is asked before it is refused (rule 57)."""
     core.counters["messages"] += len(item.messages)
-    ahead = core.intake.submit(item.messages, item.client, min(core.settled, core.log.decided), core.now)
+    ahead = core.intake.submit(item.messages, item.client, min(core.upto.answered, core.log.decided), core.now)
     if ahead:
         core.intake.hold(ahead)
         core.reads.waiting.append(Question(item.client, "", ahead, core.now))
@@ -237,18 +246,18 @@ def _file_short(core: CoreState, item: FileShort) -> None:
 def _take_over(core: CoreState, sender: NodeId, _: TakeOver) -> None:
     """The leader has handed over: stand without asking first, for everybody still hears that leader (rule 83)."""
     if core.role.leader == sender and members.may_stand(core) and not core.recovering:
-        core.standing = True
+        core.election.standing = True
 
 
 def _link_busy(core: CoreState, item: LinkBusy) -> None:
-    (core.busy.add if item.busy else core.busy.discard)(item.peer)
+    (core.links.busy.add if item.busy else core.links.busy.discard)(item.peer)
 
 
 def _resume(core: CoreState) -> None:
     """Do what had to wait until everything that has arrived is known."""
-    if core.standing is not None:
-        election.stand(core, pre=False, handover=core.standing)
-    if core.parked is not None:
+    if core.election.standing is not None:
+        election.stand(core, pre=False, handover=core.election.standing)
+    if core.writer.early_grant is not None:
         turns.unpark(core)
 
 
@@ -258,7 +267,7 @@ def _time_out(core: CoreState) -> None:
     if isinstance(role, Leader):
         if not replication.check_quorum(core, role):
             election.follow(core, core.term, None, "no majority was heard within an election timeout")
-    elif core.now >= role.deadline + core.slack:
+    elif core.now >= role.deadline + core.election.slack:
         election.on_timeout(core)
 
 
@@ -286,7 +295,7 @@ def _forward(core: CoreState) -> None:
 
 
 def _can_forward(core: CoreState) -> bool:
-    return core.role.leader is not None and core.role.leader not in core.busy
+    return core.role.leader is not None and core.role.leader not in core.links.busy
 
 
 _PEER_HANDLERS: dict[type, Callable[[CoreState, NodeId, Any], None]] = {

@@ -34,11 +34,11 @@ def follow(core: CoreState, term: int, leader: NodeId | None, reason: str) -> No
     if moved or old.leader != leader:
         core.trace("follow", leader=leader)
         core.intake.forward_again(core.now)
-        core.patience = core.draw(core.timing.election_min, core.timing.election_max)
-    core.standing = None
+        core.election.patience = core.draw(core.timing.election_min, core.timing.election_max)
+    core.election.standing = None
     old.leader = leader
     old.heard = core.now
-    old.deadline = core.now + core.patience
+    old.deadline = core.now + core.election.patience
 
 
 def stand_aside(core: CoreState, reason: str) -> None:
@@ -68,7 +68,7 @@ def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
     if request.pre:
         granted = (
             request.term > core.term
-            and not _is_recent(core, core.voted_at)  # whoever has that vote may still win
+            and not _is_recent(core, core.election.voted_at)  # whoever has that vote may still win
             and _is_up_to_date(core, request)
             and not core.recovering
         )
@@ -88,7 +88,7 @@ def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
         if core.voted_for is None:
             core.voted_for = sender
             core.save()
-            core.voted_at = core.now
+            core.election.voted_at = core.now
             core.trace("voted", candidate=sender)
         assert isinstance(core.role, Follower)
         core.role.deadline = core.election_deadline()
@@ -112,11 +112,11 @@ def on_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
 def stand(core: CoreState, *, pre: bool, handover: bool = False) -> None:
     """Ask for votes of the next term, or whether they would be given (`pre`)."""
     term = core.term + 1
-    core.standing = None
+    core.election.standing = None
     if not pre:
         core.term, core.voted_for = term, core.me
         core.save()
-        core.voted_at = core.now
+        core.election.voted_at = core.now
         core.counters["elections"] += 1
     core.trace("election", pre=pre)
     tally = Tally(core.nodes)
@@ -143,7 +143,7 @@ def _count(core: CoreState, role: Candidate, tally: Tally) -> None:
     if not tally.won:
         return
     if tally is role.answers:
-        core.standing = False  # news of a leader may be waiting behind the answers (rule 49)
+        core.election.standing = False  # news of a leader may be waiting behind the answers (rule 49)
         return
     core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.since)
     start_leading(core)
@@ -158,7 +158,7 @@ def _leader_is_heard(core: CoreState) -> bool:
 
 def _is_recent(core: CoreState, tick: int) -> bool:
     """Whether nobody's election deadline can have passed since."""
-    return core.now - tick < core.timing.election_min + core.slack
+    return core.now - tick < core.timing.election_min + core.election.slack
 
 
 def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
@@ -170,4 +170,4 @@ def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
 
 
 def _answer(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:
-    core.out.early.append((sender, VoteReply(core.term, request.term, request.pre, granted, core.journal)))
+    core.out.early.append((sender, VoteReply(core.term, request.term, request.pre, granted, core.seat.journal)))

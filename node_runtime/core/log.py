@@ -113,9 +113,9 @@ class Log:
             return self._rounds[index - self._first]
         if index == 0:
             return ORIGIN
-        found = self._read(index, 1)
-        assert [round_.index for round_ in found[:1]] == [index], f"round {index} is not in the journal"
-        return found[0]
+        stored = self._read(index, 1)
+        assert [round_.index for round_ in stored[:1]] == [index], f"round {index} is not in the journal"
+        return stored[0]
 
     def is_in_memory(self, index: int) -> bool:
         """Whether a round can be looked up without reading the journal."""

@@ -22,17 +22,17 @@ Members = tuple[Member, ...]
 def may_stand(core: CoreState) -> bool:
     """Whether this node votes, with this journal, in the list that counts here: others stand for no election."""
     is_voter = any(member.voter and member.seat == core.me and _is_own(core, member) for member in core.members)
-    return is_voter and not core.is_stranger
+    return is_voter and not core.seat.is_stranger
 
 
 def is_outside(core: CoreState) -> bool:
     """Whether a node that was no first member has not been let in yet: its word could be taken for that of a lost journal."""
-    return not core.invited and not _was_listed(core)
+    return not core.seat.is_invited and not _was_listed(core)
 
 
 def may_vote(core: CoreState) -> bool:
     """Whether this node can judge a candidate's log: a new one cannot before its own has the list that names it (rule 75)."""
-    return not core.is_new or _was_listed(core)
+    return not core.seat.is_new or _was_listed(core)
 
 
 def is_journal(core: CoreState, seat: NodeId, journal: bytes) -> bool:
@@ -67,15 +67,15 @@ def on_invite(core: CoreState, sender: NodeId, invite: Invite) -> None:
     listed = next((member for member in invite.members if member.seat == core.me), None)
     if listed is None:
         return
-    if not core.is_new:
-        core.is_stranger = listed.journal not in (ANY_JOURNAL, core.journal) and not _was_listed(core)
-    if not core.is_new or listed.journal not in (ANY_JOURNAL, core.journal):
+    if not core.seat.is_new:
+        core.seat.is_stranger = listed.journal not in (ANY_JOURNAL, core.seat.journal) and not _was_listed(core)
+    if not core.seat.is_new or listed.journal not in (ANY_JOURNAL, core.seat.journal):
         return
     if listed.journal == ANY_JOURNAL:
         if listed.voter or _was_listed(core, core.log.decided):
             return  # it was removed: with this journal it never comes back
-        core.out.early.append((sender, Joins(invite.term, core.journal)))
-    core.invited = True
+        core.out.early.append((sender, Joins(invite.term, core.seat.journal)))
+    core.seat.is_invited = True
 
 
 def _news(core: CoreState, sender: NodeId, members: Members) -> Members:
@@ -85,9 +85,12 @@ def _news(core: CoreState, sender: NodeId, members: Members) -> Members:
     """
     current = {member.seat: member for member in core.log.members}
     former = {(member.seat, member.journal) for _, listed in core.log.lists[:-1] for member in listed}
-    return tuple([
-        member if member.seat == sender and member[:2] not in former else current.get(member.seat, member) for member in members
-    ])  # fmt: skip
+    return tuple(
+        [
+            member if member.seat == sender and member[:2] not in former else current.get(member.seat, member)
+            for member in members
+        ]
+    )
 
 
 def expelled(core: CoreState) -> frozenset[bytes]:
@@ -102,18 +105,18 @@ def expelled(core: CoreState) -> frozenset[bytes]:
 
 
 def _is_own(core: CoreState, member: Member) -> bool:
-    return member.journal == core.journal or (member.journal == ANY_JOURNAL and not core.is_new)
+    return member.journal == core.seat.journal or (member.journal == ANY_JOURNAL and not core.seat.is_new)
 
 
 def _was_listed(core: CoreState, upto: int | None = None) -> bool:
     """Whether any list in the log, up to this round, has this node with this journal."""
     lists = [members for index, members in core.log.lists if upto is None or index <= upto]
-    return any((member.seat, member.journal) == (core.me, core.journal) for members in lists for member in members)
+    return any((member.seat, member.journal) == (core.me, core.seat.journal) for members in lists for member in members)
 
 
 def meet(core: CoreState, members: Members) -> None:
     """Have the driver connect to these, with the journals that are known of them."""
-    core.known.update([member.seat for member in members])
+    core.links.seats.update([member.seat for member in members])
     core.out.contacts.extend(members)
 
 
@@ -140,7 +143,7 @@ def objection(core: CoreState, item: AddMember | RemoveMember | HandOver) -> str
     if seat == core.me:
         return f"node {seat} leads" if isinstance(item, HandOver) else f"node {seat} leads: let another node lead first"
     if isinstance(item, HandOver):
-        is_ready = member.voter and core.now - leader.peers[seat].heard <= core.timing.election_min + core.slack
+        is_ready = member.voter and core.now - leader.peers[seat].heard <= core.timing.election_min + core.election.slack
         return "" if is_ready else f"node {seat} cannot lead now"
     rest = [node for node in core.nodes if node != seat]
     return "" if is_heard(core, leader, rest) else f"without node {seat}, no majority is there"
@@ -190,7 +193,7 @@ def _is_joining(leader: Leader, seat: NodeId) -> bool:
 
 def is_heard(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> bool:
     """Whether a majority of these was heard within an election timeout."""
-    limit = core.now - core.timing.election_max - core.slack
+    limit = core.now - core.timing.election_max - core.election.slack
     heard = [seat for seat in voters if seat == core.me or (seat in leader.peers and leader.peers[seat].heard >= limit)]
     return len(heard) >= majority(len(voters))
 
@@ -239,7 +242,7 @@ def _is_first_to_come(core: CoreState, leader: Leader) -> bool:
 
 def _has_older_version(core: CoreState, leader: Leader) -> bool:
     """Whether somebody answers without naming its journal: it could not read a list of members either."""
-    return core.journal == ANY_JOURNAL or any(
+    return core.seat.journal == ANY_JOURNAL or any(
         progress.answered and progress.journal == ANY_JOURNAL for progress in leader.peers.values()
     )
 
@@ -275,14 +278,17 @@ def _can_go_on(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> boo
 
 def _is_level(core: CoreState, leader: Leader, held: int) -> bool:
     """Whether only two ballots are missing; or, on a slow disk or link, only what was decided a few heartbeats ago."""
-    one_ballot = core.rounds_in_flight + len(core.members)  # rounds are split, one for each writer
+    one_ballot = core.limits.rounds_in_flight + len(core.members)  # rounds are split, one for each writer
     return held + 2 * one_ballot >= core.log.decided or any(held >= decided for decided in leader.lately)
 
 
 def _has_kept_up(core: CoreState, leader: Leader, seat: NodeId) -> bool:
     """Whether a learner has had nearly everything for an election timeout (rule 80)."""
     progress = leader.peers[seat]
-    if not _is_level(core, leader, progress.match) or core.now - progress.heard > core.timing.election_min + core.slack:
+    if (
+        not _is_level(core, leader, progress.match)
+        or core.now - progress.heard > core.timing.election_min + core.election.slack
+    ):
         progress.level_since = None
     elif progress.level_since is None:
         progress.level_since = core.now
@@ -291,8 +297,8 @@ def _has_kept_up(core: CoreState, leader: Leader, seat: NodeId) -> bool:
 
 def _with_journals(core: CoreState, leader: Leader, members: Iterable[Member]) -> Members:
     """Name the journals of first members too, as far as they were heard in this term."""
-    known = {seat: progress.journal for seat, progress in leader.peers.items()} | {core.me: core.journal}
-    return tuple([each._replace(journal=known[each.seat]) if each.journal == ANY_JOURNAL else each for each in members])
+    journals = {seat: progress.journal for seat, progress in leader.peers.items()} | {core.me: core.seat.journal}
+    return tuple([each._replace(journal=journals[each.seat]) if each.journal == ANY_JOURNAL else each for each in members])
 
 
 def _invite(core: CoreState, leader: Leader) -> None:
@@ -327,7 +333,7 @@ def _hand_over(core: CoreState, leader: Leader, successor: Successor) -> None:
     if progress is None or core.now >= successor.until:
         core.trace("handover", to=successor.seat, ok=False)
         leader.successor = leader.waits_for = None
-    elif not successor.asked and progress.match == core.log.last.index and core.written >= core.log.decided:
+    elif not successor.asked and progress.match == core.log.last.index and core.upto.written >= core.log.decided:
         core.trace("handover", to=successor.seat, ok=True)
         core.out.replies.append((successor.seat, TakeOver(core.term)))
         successor.asked, successor.until = True, core.now + core.timing.election_min

@@ -55,9 +55,9 @@ def answer(core: CoreState) -> None:
     leader, reads = core.role, core.reads
     if isinstance(leader, Leader) and leader.reads and core.leads:
         confirmed = leader.confirmed
-        while leader.reads and leader.reads[0].question <= confirmed and leader.reads[0].upto <= core.written:
+        while leader.reads and leader.reads[0].question <= confirmed and leader.reads[0].upto <= core.upto.written:
             _reply(core, leader.reads.popleft())
-    while reads.confirmed and reads.confirmed[0][0] <= core.settled >= core.log.sessions.final:
+    while reads.confirmed and reads.confirmed[0][0] <= core.upto.answered >= core.log.sessions.final:
         for question in reads.confirmed.popleft()[1]:
             _answer(core, question)
     if reads:
@@ -75,10 +75,10 @@ def _reply(core: CoreState, read: Read) -> None:
 def _answer(core: CoreState, question: Question) -> None:
     intake = core.intake
     if not question.messages:
-        intake.answers.append(Standing(question.client, core.log.sessions.last_in(question.session, core.settled)))
+        intake.answers.append(Standing(question.client, core.log.sessions.last_in(question.session, core.upto.answered)))
         return
     intake.release(question.messages)
-    for message in intake.submit(question.messages, question.client, core.settled, core.now):
+    for message in intake.submit(question.messages, question.client, core.upto.answered, core.now):
         intake.refuse_gap(message, question.client)
 
 

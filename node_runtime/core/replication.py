@@ -51,7 +51,7 @@ def meet_members(core: CoreState, leader: Leader) -> None:
         if seat != core.me:
             progress = before.get(seat)
             if progress is None:
-                progress = Progress(next=core.log.last.index + 1, heard=core.now, up=seat not in core.down)
+                progress = Progress(next=core.log.last.index + 1, heard=core.now, up=seat not in core.links.down)
             progress.counts = voter
             progress.journal = journal if journal != ANY_JOURNAL else progress.journal
             leader.peers[seat] = progress
@@ -71,9 +71,14 @@ def propose(core: CoreState, messages: list[Message], participants: frozenset[No
     if messages:
         core.counters["rounds"] += 1
         core.trace(
-            "ballot", round=round_.index, digest=round_.digest.hex()[:16], count=round_.count, offset=round_.offset,
-            size=round_.size, messages=summary(round_),
-        )  # fmt: skip
+            "ballot",
+            round=round_.index,
+            digest=round_.digest.hex()[:16],
+            count=round_.count,
+            offset=round_.offset,
+            size=round_.size,
+            messages=summary(round_),
+        )
 
 
 def change_members(core: CoreState, leader: Leader) -> None:
@@ -106,11 +111,11 @@ def close_rounds(core: CoreState, leader: Leader) -> None:
         if leader.opened is None:
             leader.opened = core.now
         due = core.now >= leader.opened + core.timing.round_window
-        if not (due or pool.count >= core.round_messages or _is_complete(core, leader)) or not may_propose(core):
+        if not (due or pool.count >= core.limits.round_messages or _is_complete(core, leader)) or not may_propose(core):
             return
-        messages = pool.take(core.round_messages)
+        messages = pool.take(core.limits.round_messages)
         participants = frozenset(map(_node_of, messages))
-        for part in split(messages, core.writer_turns) if core.policy is Policy.TURNS else [messages]:
+        for part in split(messages, core.limits.writer_turns) if core.policy is Policy.TURNS else [messages]:
             propose(core, part, participants)
         leader.opened = None
 
@@ -133,12 +138,12 @@ def may_propose(core: CoreState) -> bool:
 
     While the links to a majority are busy it would only queue there. If it waits here, it can still take new messages.
     """
-    last = core.log.last.index
-    if last - core.log.decided >= core.rounds_in_flight or last - core.written >= 2 * core.rounds_in_flight:
+    last, most, busy = core.log.last.index, core.limits.rounds_in_flight, core.links.busy
+    if last - core.log.decided >= most or last - core.upto.written >= 2 * most:
         return False
     if isinstance(core.role, Leader) and core.role.is_pausing:
         return False
-    return not core.busy or len(core.nodes) - len(core.busy.intersection(core.nodes)) >= majority(len(core.nodes))
+    return not busy or len(core.nodes) - len(busy.intersection(core.nodes)) >= majority(len(core.nodes))
 
 
 def send_ballots(core: CoreState, leader: Leader) -> None:
@@ -158,7 +163,7 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
         if peer == leader.waits_for:
             continue
         has_all = progress.next > last and not progress.probing
-        if (is_due or not has_all) and progress.up and peer not in core.busy:
+        if (is_due or not has_all) and progress.up and peer not in core.links.busy:
             rounds = _next_rounds(core, progress, check=is_due)
             if rounds is not None:
                 _send_ballot(core, leader, peer, rounds, made)
@@ -213,10 +218,8 @@ def _send_ballot(
 
 
 def _ballot(core: CoreState, leader: Leader, before: Round, rounds: Sequence[Round]) -> Ballot:
-    return Ballot(
-        core.term, leader.request, before.index, before.term, before.digest, core.log.decided, core.written, core.synced,
-        tuple(rounds),
-    )  # fmt: skip
+    progress = core.log.decided, core.upto.written, core.upto.synced
+    return Ballot(core.term, leader.request, before.index, before.term, before.digest, *progress, tuple(rounds))
 
 
 def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
@@ -234,7 +237,7 @@ def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
     progress.answered = max(progress.answered, vote.request)
     if vote.request >= progress.valid_from:  # so the link works, whatever was said of it
         progress.up = True
-        core.down.discard(sender)
+        core.links.down.discard(sender)
     if vote.reason is not No.YES:
         if vote.request < progress.valid_from:
             return
@@ -254,11 +257,11 @@ def on_persisted(core: CoreState, persisted: Persisted) -> None:
 
     The disk's time counts twice for patience: this node heard nobody meanwhile, and others need as long for the same (rule 66).
     """
-    core.slack = 2 * min(persisted.waited, LONGEST_WAIT)
+    core.election.slack = 2 * min(persisted.waited, LONGEST_WAIT)
     index = persisted.index
     if index > core.log.last.index or core.log.round(index).term != persisted.term:
         return
-    core.persisted = max(core.persisted, index)
+    core.upto.persisted = max(core.upto.persisted, index)
     if core.recovering:
         _restore(core, index)
     if isinstance(core.role, Leader):
@@ -268,7 +271,7 @@ def on_persisted(core: CoreState, persisted: Persisted) -> None:
 
 def advance_decided(core: CoreState, leader: Leader) -> None:
     """Decide what a majority holds, counting only rounds of the own term (rules 9 and 18)."""
-    index = reached_by_majority([core.persisted, *[peer.match for peer in leader.peers.values() if peer.counts]])
+    index = reached_by_majority([core.upto.persisted, *[peer.match for peer in leader.peers.values() if peer.counts]])
     if index <= core.log.decided or index < leader.noop:
         return
     first = core.log.decided + 1
@@ -280,9 +283,12 @@ def advance_decided(core: CoreState, leader: Leader) -> None:
             leader.participants = times.nodes
             times.counted = len(times.votes)
             core.trace(
-                "decided", round=round_.index, digest=round_.digest.hex()[:16], votes=dict(times.votes),
+                "decided",
+                round=round_.index,
+                digest=round_.digest.hex()[:16],
+                votes=dict(times.votes),
                 quorum_us=core.now - times.started,
-            )  # fmt: skip
+            )
 
 
 def check_quorum(core: CoreState, leader: Leader) -> bool:
@@ -298,8 +304,8 @@ def on_link(core: CoreState, changed: LinkChanged) -> None:
     round 1 would keep a node that was away for a moment busy with rounds it already has.
     """
     peer, up = changed.peer, changed.up
-    (core.down.discard if up else core.down.add)(peer)
-    core.busy.discard(peer)
+    (core.links.down.discard if up else core.links.down.add)(peer)
+    core.links.busy.discard(peer)
     leader = core.role
     if isinstance(leader, Leader) and peer in leader.peers:
         progress = leader.peers[peer]
@@ -310,7 +316,7 @@ def on_link(core: CoreState, changed: LinkChanged) -> None:
 
 
 def _note_times(core: CoreState, leader: Leader, node: NodeId, first: int, last: int) -> None:
-    for index in range(max(first, last - TIMED, core.written), last + 1):
+    for index in range(max(first, last - TIMED, core.upto.written), last + 1):
         times = leader.ballots.get(index)
         if times is not None:
             times.votes.setdefault(str(node), core.now - times.started)
@@ -323,10 +329,10 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     """Check a ballot of the current leader, append its rounds, and return the vote to send once they are durable."""
     log = core.log
     if ballot.prev_index > log.last.index:
-        return Vote(core.term, ballot.request, log.last.index, No.GAP, core.journal)
+        return Vote(core.term, ballot.request, log.last.index, No.GAP, core.seat.journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
         assert ballot.prev_index > log.decided, f"decided round {ballot.prev_index} conflicts with the leader's (rule 12)"
-        return Vote(core.term, ballot.request, _before_term(core, ballot.prev_index), No.CONFLICT, core.journal)
+        return Vote(core.term, ballot.request, _before_term(core, ballot.prev_index), No.CONFLICT, core.seat.journal)
     confirmed = ballot.prev_index
     reason = No.YES
     taken: list[Round] = []
@@ -338,19 +344,19 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     decided = min(ballot.decided, confirmed)
     if decided > log.decided:
         log.decide(decided)
-    if ballot.written > core.written:
-        core.written, core.seen_written = ballot.written, True
+    if ballot.written > core.upto.written:
+        core.upto.written, core.seen_written = ballot.written, True
     if not core.has_copy:
-        core.synced = min(ballot.synced, log.decided)
+        core.upto.synced = min(ballot.synced, log.decided)
     if taken:
         _trace_vote(core, taken)
-    if core.recovering and confirmed <= core.persisted:
+    if core.recovering and confirmed <= core.upto.persisted:
         _restore(core, confirmed)
     if core.recovering:  # the leader may count on its vote once it confirms a round of this term
-        confirmed = min(confirmed, core.persisted)
+        confirmed = min(confirmed, core.upto.persisted)
     if reason is not No.YES:
         core.trace("vote", first=confirmed + 1, round=confirmed + 1, digest="", ok=False, reason=reason.name.lower())
-    return Vote(core.term, ballot.request, confirmed, reason, core.journal)
+    return Vote(core.term, ballot.request, confirmed, reason, core.seat.journal)
 
 
 def _take(core: CoreState, round_: Round, taken: list[Round]) -> No:
@@ -360,7 +366,7 @@ def _take(core: CoreState, round_: Round, taken: list[Round]) -> No:
         if log.round(round_.index).digest == round_.digest:
             return No.YES
         log.cut_after(round_.index - 1)  # rule 11: only from the first conflict on; asserts rule 12
-        core.persisted = min(core.persisted, round_.index - 1)
+        core.upto.persisted = min(core.upto.persisted, round_.index - 1)
         core.out.rounds[:] = [owed for owed in core.out.rounds if owed.index < round_.index]
     reason = check_round(round_, log.last, log.sessions)
     if round_.members and reason is No.YES:

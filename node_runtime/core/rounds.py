@@ -67,27 +67,27 @@ class Gathering:
         Sessions take turns (rule 67): each gets an equal share, and then what others left over. Whoever had a turn goes to the
         end of the line, so those that this round has no room for come first in the next one.
         """
-        chosen: list[Message] = []
+        messages: list[Message] = []
         newest: dict[str, Message] = {}
         room = MAX_ROUND_BYTES
         for is_shared in (True, False):
             line = list(self._queues)
             for place, session in enumerate(line):
-                if len(chosen) == most or room < MAX_BLOCK:
+                if len(messages) == most or room < MAX_BLOCK:
                     break
                 parts = len(line) - place if is_shared else 1
-                run = self._pull(session, newest.get(session), max(1, (most - len(chosen)) // parts), room // parts)
+                run = self._pull(session, newest.get(session), max(1, (most - len(messages)) // parts), room // parts)
                 if run:
                     newest[session] = run[-1]
-                    chosen += run
+                    messages += run
                     room -= sum(map(len, map(_block_of, run)))
-        nodes = list(map(_node_of, chosen))
+        nodes = list(map(_node_of, messages))
         for node in set(nodes):
             self.nodes[node] -= nodes.count(node)
-        self.count -= len(chosen)
+        self.count -= len(messages)
         self.bytes -= MAX_ROUND_BYTES - room
-        chosen.sort()
-        return chosen
+        messages.sort()
+        return messages
 
     def _pull(self, session: str, after: Message | None, most: int, size: int) -> list[Message]:
         """Take the next messages of a session, `most` of them and `size` bytes, or one that is longer.

@@ -172,11 +172,11 @@ class Searches:
         """Whether a segment may hold what is missing, as far as it is known."""
         assert segment >= 0, f"message {search.wanted} of {search.session} is not in the log"
         self._spent += _LOOK
-        known = self._segments.pop(segment, None)
-        if known is None:
+        summary = self._segments.pop(segment, None)
+        if summary is None:
             return True
-        self._segments[segment] = known  # the last one to be forgotten
-        hashes, firsts = known
+        self._segments[segment] = summary  # the last one to be forgotten
+        hashes, firsts = summary
         key = hash(search.session)
         at = bisect_left(hashes, key)
         return at < len(hashes) and hashes[at] == key and firsts[at] <= search.wanted
@@ -208,9 +208,9 @@ class Searches:
             if start < search.index <= start + SEGMENT:
                 search.index = start
         if reading.next > start + SEGMENT:
-            known = sorted(reading.firsts.items())
-            hashes, firsts = array("q", [key for key, _ in known]), array("Q", [first for _, first in known])
-            self._index_bytes += 16 * len(known) + 256 - self._size_of(reading.segment)
+            pairs = sorted(reading.firsts.items())
+            hashes, firsts = array("q", [key for key, _ in pairs]), array("Q", [first for _, first in pairs])
+            self._index_bytes += 16 * len(pairs) + 256 - self._size_of(reading.segment)
             self._segments[reading.segment] = hashes, firsts
         while self._index_bytes > INDEX:
             oldest = next(iter(self._segments))

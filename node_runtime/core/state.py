@@ -257,9 +257,13 @@ class Timing:
         """The timing that a node's config asks for."""
         tunables = config.tunables
         milli = [
-            tunables.election_min_ms, tunables.election_max_ms, tunables.heartbeat_ms, tunables.turn_timeout_ms,
-            tunables.round_window_ms, tunables.ack_timeout_ms,
-        ]  # fmt: skip
+            tunables.election_min_ms,
+            tunables.election_max_ms,
+            tunables.heartbeat_ms,
+            tunables.turn_timeout_ms,
+            tunables.round_window_ms,
+            tunables.ack_timeout_ms,
+        ]
         return cls(*(round(value * 1000) for value in milli))
 
 
@@ -290,59 +294,117 @@ class Reads:
         return bool(self.waiting or self.under_way or self.confirmed)
 
 
+@value
+class Limits:
+    """How much a leader proposes at a time."""
+
+    rounds_in_flight: int = 4
+    round_messages: int = 4096
+    writer_turns: int = 2  # a round with more turns for each writer, on average, is split (`rounds.split`)
+
+
 @dataclass(slots=True)
+class Seat:
+    """Who this node is to the members."""
+
+    journal: bytes = ANY_JOURNAL  # the identity of its journal
+    is_new: bool = False  # it was no first member with this journal: it takes part in nothing before it is invited (rule 75)
+    is_invited: bool = False
+    is_stranger: bool = False  # the members know another journal in its seat: its disk was lost or exchanged (rule 84)
+
+
+@dataclass(slots=True)
+class Watermarks:
+    """The last round that has reached each stage."""
+
+    persisted: int = 0  # it is in this node's journal
+    written: int = 0  # permission to write has gone through all its writers
+    copied: int = 0  # it is in this node's own copy of the file
+    answered: int = 0  # this node's clients have their answers
+    synced: int = 0  # it is fsynced in the file
+
+    @classmethod
+    def at_start(cls, log: Log, synced: int, copied: int | None) -> Watermarks:
+        """Round `synced` was fsynced in the file. A node with a copy of its own has found it right up to round `copied`."""
+        written = min(synced, log.decided)
+        in_file = written if copied is None else min(copied, written)
+        return cls(persisted=log.last.index, written=written, copied=in_file, answered=in_file, synced=in_file)
+
+
+@dataclass(slots=True)
+class ElectionTimer:
+    """When this node stands for election, beside the deadline of its role."""
+
+    voted_at: int = -(1 << 62)
+    patience: int = 0  # how long it follows a silent leader; drawn for each leader
+    slack: int = 0  # how much longer than planned it waits for others; see `replication.on_persisted`
+    standing: bool | None = None  # with True after a handover: stand at the end of this step, unless a leader is heard in it
+
+
+@dataclass(slots=True)
+class OwnTurns:
+    """This node as a writer."""
+
+    last_turn: tuple[int, int, int, int] = (0, 0, 0, 0)  # term, round, attempt, turn
+    absent: dict[tuple[int, int, int], frozenset[NodeId]] = field(default_factory=dict)  # as named by the grants that it holds
+    early_grant: tuple[NodeId, Grant] | None = None  # one that came before its round, and its sender
+    unlogged: list[list[int]] = field(default_factory=list)  # written turns that the vote log does not have yet
+    reported_at: int = 0  # when it last told the leader how far a round is
+
+
+@dataclass(slots=True)
+class PeerLinks:
+    """Whom this node listens to, and what the driver has said of the links to them."""
+
+    seats: set[NodeId] = field(default_factory=set)  # all that it has ever heard of as members
+    down: set[NodeId] = field(default_factory=set)
+    busy: set[NodeId] = field(default_factory=set)  # they take no more bulk data for now
+
+
+@dataclass(slots=True, kw_only=True)
 class CoreState:
     """Everything that the core keeps between steps."""
 
+    # Settings
     me: NodeId
     first: tuple[NodeId, ...]  # the members that the cluster started with
     policy: Policy
+    has_copy: bool  # each node has a copy of the file, instead of one that they share
     timing: Timing
-    rounds_in_flight: int
-    round_messages: int
-    writer_turns: int
+    limits: Limits
     draw: Callable[[int, int], int]
-    log: Log
-    intake: Intake
+
+    # Elections and members
     term: int
     voted_for: NodeId | None
     recovering: bool
     role: Role
+    seat: Seat
+    election: ElectionTimer = field(default_factory=ElectionTimer)
+    links: PeerLinks = field(default_factory=PeerLinks)
+
+    # Rounds on their way into the file
+    log: Log
+    upto: Watermarks
+    writer: OwnTurns = field(default_factory=OwnTurns)
+    turn_cache: dict[Digest, tuple[Turn, ...]] = field(default_factory=dict)
     file: FileCare
-    has_copy: bool = False  # each node has a copy of the file, instead of one that they share
-    now: int = 0
-    voted_at: int = -(1 << 62)
-    slack: int = 0  # how much longer than planned it waits for others; see `replication.on_persisted`
-    patience: int = 0  # how long it follows a silent leader; drawn for each leader
-    persisted: int = 0
-    written: int = 0  # up to this round, permission to write has gone through all writers
-    copied: int = 0  # up to this round, this node's own copy is right
-    synced: int = 0
-    settled: int = 0
-    done: tuple[int, int, int, int] = (0, 0, 0, 0)
-    held: dict[tuple[int, int, int], frozenset[NodeId]] = field(default_factory=dict)
-    told: list[list[int]] = field(default_factory=list)
-    reported: int = 0
-    parked: tuple[NodeId, Grant] | None = None
-    seen_written: bool = False
-    file_error: str = ""  # of the shared file's disk, until it works again
-    down: set[NodeId] = field(default_factory=set)
-    busy: set[NodeId] = field(default_factory=set)  # peers whose links take no more bulk data for now
+    file_error: str = ""  # of the file's disk, until it works again
+    seen_written: bool = False  # whether a round was reported as written since this node started
+
+    # Clients
+    intake: Intake
+    reads: Reads
+
+    # The current step, and statistics
+    now: int
     out: Output = field(default_factory=Output)
     counters: Counter[str] = field(default_factory=Counter)  # for `status`
     waits: Waits = field(default_factory=Waits)  # for `/metrics`
-    standing: bool | None = None  # with True after a handover: stand at the end of this step, unless a leader is heard in it
-    reads: Reads = field(default_factory=Reads)
-    turn_cache: dict[Digest, tuple[Turn, ...]] = field(default_factory=dict)
-    journal: bytes = ANY_JOURNAL  # the identity of this node's own
-    is_new: bool = False  # it was no first member with this journal: it takes part in nothing before it is invited (rule 75)
-    invited: bool = False
-    is_stranger: bool = False  # the members know another journal in its seat: its disk was lost or exchanged (rule 84)
-    known: set[NodeId] = field(init=False)  # all seats that this node has ever heard of as members
 
     def __post_init__(self) -> None:
-        assert self.is_new or self.me in self.first
-        self.known = {*self.first, *[member.seat for _, listed in self.log.lists for member in listed]}
+        assert self.seat.is_new or self.me in self.first
+        self.links.seats = {*self.first, *[member.seat for _, listed in self.log.lists for member in listed]}
 
     @property
     def members(self) -> tuple[Member, ...]:
@@ -368,7 +430,7 @@ class CoreState:
     @property
     def in_file(self) -> int:
         """The last round that clients of this node find in the file: in its own copy if it has one (rule 72)."""
-        return self.copied if self.has_copy else self.written
+        return self.upto.copied if self.has_copy else self.upto.written
 
     @property
     def keeps_file(self) -> bool:

@@ -205,17 +205,17 @@ class Compare:
 class Output:
     """What the driver has to do after a step, in the order of the fields."""
 
-    state: list[HardState] = field(default_factory=list)  # 1. fsync the newest before anything below
-    early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # 2. send: rests on no round of this step (rule 8)
-    bulk: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # 2. the same, where nothing else waits behind it
-    rounds: list[Round] = field(default_factory=list)  # 3. replace what follows the first one's parent; fsync; feed `Persisted`
-    replies: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # 4. send: may rest on the rounds above
-    copies: list[Copy] = field(default_factory=list)  # 5. pwrite; then feed `Copied`
-    writes: list[WriteTurn] = field(default_factory=list)  # 5. pwrite, in order; then feed `TurnDone`
-    compare: list[Compare] = field(default_factory=list)  # 6. compare and repair; then feed `Compared`
-    answers: list[Answer] = field(default_factory=list)  # 7. to clients, in order
-    sync: list[int] = field(default_factory=list)  # 8. fsync the shared file some time; then feed `FileSynced`
-    check: list[int] = field(default_factory=list)  # 9. feed `FileShort` if the shared file is shorter than this
-    trace: list[dict[str, Any]] = field(default_factory=list)  # 10. to the vote log
-    foreign: list[int] = field(default_factory=list)  # 11. end the process: somebody else wrote the file from this byte on
-    contacts: list[Member] = field(default_factory=list)  # connect to those that are new, before anything is sent
+    contacts: list[Member] = field(default_factory=list)  # connect to those that are new
+    state: list[HardState] = field(default_factory=list)  # fsync the newest before anything below
+    early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: rests on no round of this step (rule 8)
+    bulk: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # the same, where nothing else waits behind it
+    rounds: list[Round] = field(default_factory=list)  # replace what follows the first one's parent; fsync; feed `Persisted`
+    replies: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: may rest on the rounds above
+    copies: list[Copy] = field(default_factory=list)  # pwrite; then feed `Copied`
+    writes: list[WriteTurn] = field(default_factory=list)  # pwrite, in order; then feed `TurnDone`
+    compare: list[Compare] = field(default_factory=list)  # compare and repair; then feed `Compared`
+    answers: list[Answer] = field(default_factory=list)  # to clients, in order
+    sync: list[int] = field(default_factory=list)  # fsync the shared file some time; then feed `FileSynced`
+    check: list[int] = field(default_factory=list)  # feed `FileShort` if the shared file is shorter than this
+    trace: list[dict[str, Any]] = field(default_factory=list)  # to the vote log
+    foreign: list[int] = field(default_factory=list)  # end the process: somebody else wrote the file from this byte on

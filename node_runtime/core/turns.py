@@ -35,12 +35,12 @@ def lead_on(core: CoreState, leader: Leader) -> None:
         return
     if leader.chain is not None and core.now - leader.chain.progress >= core.timing.turn_timeout:
         _reassign(core, leader, leader.chain)
-    while leader.chain is None and core.written < core.log.decided:
-        round_ = core.log.round(core.written + 1)
+    while leader.chain is None and core.upto.written < core.log.decided:
+        round_ = core.log.round(core.upto.written + 1)
         if round_.size:
             _start(core, leader, round_)
         else:
-            core.written = round_.index
+            core.upto.written = round_.index
 
 
 def on_written(core: CoreState, _: NodeId, written: Written) -> None:
@@ -58,7 +58,7 @@ def on_written(core: CoreState, _: NodeId, written: Written) -> None:
     if written.round > core.log.decided:
         core.log.decide(written.round)
     if written.last:
-        core.written = max(core.written, written.round)
+        core.upto.written = max(core.upto.written, written.round)
         core.seen_written = True
 
 
@@ -107,9 +107,15 @@ def _grant(core: CoreState, round_: Round, chain: Chain, absent: frozenset[NodeI
     rest = turns[chain.turn :]
     shown = [[each.writer, each.last - each.first, each.start, each.end] for each in rest[:MAX_TURNS]]
     core.trace(
-        "grant", round=round_.index, turn=chain.turn, attempt=chain.attempt, turns=shown, more=len(rest) - len(shown),
-        absent=sorted(absent), reason=reason,
-    )  # fmt: skip
+        "grant",
+        round=round_.index,
+        turn=chain.turn,
+        attempt=chain.attempt,
+        turns=shown,
+        more=len(rest) - len(shown),
+        absent=sorted(absent),
+        reason=reason,
+    )
     give(core, round_, turns, Grant(core.term, round_.index, round_.digest, chain.turn, chain.attempt, absent))
 
 
@@ -138,7 +144,7 @@ def _absent(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]
 
 def _finish(core: CoreState, leader: Leader, chain: Chain) -> None:
     leader.chain = None
-    core.written = max(core.written, chain.round)
+    core.upto.written = max(core.upto.written, chain.round)
     core.seen_written = True
     if chain.helped and not core.has_copy:
         _tell_all(core, chain)
@@ -155,11 +161,11 @@ def _finish(core: CoreState, leader: Leader, chain: Chain) -> None:
 def _tell_all(core: CoreState, chain: Chain) -> None:
     """The leader wrote for others: they cannot know from a turn of their own that their clients may be answered.
 
-    With copies, the last writer has told everybody.
+    With copies, the last writer has report everybody.
     """
     digest = core.log.round(chain.round).digest
-    told = Written(core.term, chain.round, digest, chain.turn, chain.attempt, last=True)
-    core.out.replies.extend((peer, told) for peer in core.peers)
+    report = Written(core.term, chain.round, digest, chain.turn, chain.attempt, last=True)
+    core.out.replies.extend((peer, report) for peer in core.peers)
 
 
 # --- every node's side ---
@@ -177,7 +183,7 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
     if leader is None:
         return
     if grant.round > core.log.last.index:
-        core.parked = (sender, grant)  # the ballot with the round comes on another connection and may arrive later
+        core.writer.early_grant = (sender, grant)  # the ballot with the round comes on another connection and may arrive later
         return
     round_ = core.log.round(grant.round)
     if round_.digest != grant.digest:
@@ -190,18 +196,18 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
         return
     if isinstance(core.role, Leader):
         _relay(core, core.role, round_, turns, grant)
-    elif (grant.term, grant.round, grant.attempt, grant.turn) > core.done:
+    elif (grant.term, grant.round, grant.attempt, grant.turn) > core.writer.last_turn:
         _perform(core, round_, turns, grant, leader)
 
 
 def unpark(core: CoreState) -> None:
     """A grant that came before its round is taken up when the round is here; one of an older term is forgotten."""
-    assert core.parked is not None
-    sender, grant = core.parked
+    assert core.writer.early_grant is not None
+    sender, grant = core.writer.early_grant
     if grant.term != core.term:
-        core.parked = None
+        core.writer.early_grant = None
     elif grant.round <= core.log.last.index:
-        core.parked = None
+        core.writer.early_grant = None
         on_grant(core, sender, grant)
 
 
@@ -213,7 +219,7 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     elif core.file_error and not core.keeps_file:
         upkeep.works(core)
     key = (write.term, write.round, write.attempt)
-    absent = core.held.pop(key, frozenset())
+    absent = core.writer.absent.pop(key, frozenset())
     leader = core.role.leader
     if write.term != core.term or leader is None:
         return
@@ -224,15 +230,15 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     turns = core.turns(round_)
     last = write.upto + 1 == len(turns)
     if last and core.file.state is FileState.GOOD:
-        core.copied = max(core.copied, round_.index)
-    core.told.append([write.turn, write.start, write.start + len(write.data)])
+        core.upto.copied = max(core.upto.copied, round_.index)
+    core.writer.unlogged.append([write.turn, write.start, write.start + len(write.data)])
     if core.intake.count and not last:
         core.intake.settle(round_, turns[write.upto].last, core.now)
     _report(core, leader, round_, write, last=last)
-    if len(core.told) >= MAX_TURNS or core.me not in map(_writer_of, turns[write.upto + 1 :]):
+    if len(core.writer.unlogged) >= MAX_TURNS or core.me not in map(_writer_of, turns[write.upto + 1 :]):
         position = write.start + len(write.data)
-        core.trace("turn", round=round_.index, attempt=write.attempt, turns=core.told, position=position)
-        core.told = []
+        core.trace("turn", round=round_.index, attempt=write.attempt, turns=core.writer.unlogged, position=position)
+        core.writer.unlogged = []
     if not last:
         give(core, round_, turns, Grant(write.term, write.round, round_.digest, write.upto + 1, write.attempt, absent))
 
@@ -255,16 +261,16 @@ def give(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant) 
 
 def settle(core: CoreState) -> None:
     """Answer clients for all rounds that are decided and in the file by now, and let go of old ones."""
-    upto = min(core.written, core.log.decided)
-    found = min(core.in_file, upto)
-    while core.settled < found:
-        core.settled += 1
+    upto = min(core.upto.written, core.log.decided)
+    answerable = min(core.in_file, upto)
+    while core.upto.answered < answerable:
+        core.upto.answered += 1
         if core.intake.count:
-            round_ = core.log.round(core.settled)
+            round_ = core.log.round(core.upto.answered)
             core.intake.settle(round_, round_.count, core.now)
     # A copy that cannot be written for long must not keep everything in memory.
-    done = max(core.settled, upto - upkeep.AT_ONCE)
-    core.log.trim(min(done, core.persisted) + 1)  # what is forgotten here can be read back from the journal
+    done = max(core.upto.answered, upto - upkeep.AT_ONCE)
+    core.log.trim(min(done, core.upto.persisted) + 1)  # what is forgotten here can be read back from the journal
 
 
 def _relay(core: CoreState, leader: Leader, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
@@ -289,10 +295,10 @@ def _perform(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Gra
     if core.has_copy and not upkeep.fill(core, round_.index - 1, turn_bytes(round_, round_.offset, start)):
         _refuse(core, leader, grant, short=False)
         return
-    if core.done[:2] != (grant.term, grant.round):
-        core.told = []
-    core.done = (grant.term, grant.round, grant.attempt, upto)
-    core.held[(grant.term, grant.round, grant.attempt)] = grant.absent
+    if core.writer.last_turn[:2] != (grant.term, grant.round):
+        core.writer.unlogged = []
+    core.writer.last_turn = (grant.term, grant.round, grant.attempt, upto)
+    core.writer.absent[(grant.term, grant.round, grant.attempt)] = grant.absent
     data = turn_bytes(round_, start, end)
     core.out.writes.append(WriteTurn(grant.term, grant.round, grant.turn, upto, grant.attempt, start, data))
 
@@ -310,14 +316,14 @@ def _refuse(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, short: 
 
 def _report(core: CoreState, leader: NodeId, round_: Round, write: WriteTurn, *, last: bool) -> None:
     """Tell the leader that the round is written, or now and then how far it is; a winner tells everybody."""
-    is_due = last or core.now - core.reported > core.timing.turn_timeout // REPORTS_PER_TIMEOUT
+    is_due = last or core.now - core.writer.reported_at > core.timing.turn_timeout // REPORTS_PER_TIMEOUT
     if leader != core.me and not is_due:
         return
     written = Written(write.term, write.round, round_.digest, write.upto, write.attempt, last)
     if last or leader == core.me:
         on_written(core, core.me, written)
     if leader != core.me:
-        core.reported = core.now
+        core.writer.reported_at = core.now
         core.out.replies.append((leader, written))
     if last and (round_.policy is Policy.WINNER or core.has_copy):
         core.out.replies.extend([(peer, written) for peer in core.peers if peer != leader])

@@ -27,9 +27,9 @@ def restore(core: CoreState) -> None:
     care, leader = core.file, core.role
     if care.state is FileState.UNCHECKED and core.now >= care.due:
         if core.leads or not isinstance(leader, Leader):
-            _compare(core, core.synced, reopen=True)
+            _compare(core, core.upto.synced, reopen=True)
     elif care.state is FileState.DOUBTED and isinstance(leader, Leader) and leader.confirmed >= care.question:
-        core.out.foreign.append(core.log.round(core.written).end)
+        core.out.foreign.append(core.log.round(core.upto.written).end)
 
 
 def _compare(core: CoreState, after: int, *, reopen: bool) -> None:
@@ -40,7 +40,7 @@ def _compare(core: CoreState, after: int, *, reopen: bool) -> None:
 def _permitted(core: CoreState) -> int:
     """The last round that this node may write without a turn: a leader all that is decided, others what was written."""
     decided = core.log.decided
-    return decided if isinstance(core.role, Leader) else min(core.written, decided)
+    return decided if isinstance(core.role, Leader) else min(core.upto.written, decided)
 
 
 def check(core: CoreState) -> None:
@@ -63,20 +63,22 @@ def on_compared(core: CoreState, compared: Compared) -> None:
         return
     end = core.log.round(compared.index).end
     if compared.changed or not is_scrubbed:
-        core.synced = min(core.synced, compared.after)  # what was missing below it has been rewritten and is not fsynced yet
+        core.upto.synced = min(
+            core.upto.synced, compared.after
+        )  # what was missing below it has been rewritten and is not fsynced yet
     if compared.changed:
         core.counters["repairs"] += 1
     if compared.changed or (isinstance(leader, Leader) and not is_scrubbed):
         core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
     if is_scrubbed:
-        care.scrubbed = compared.index if compared.index < core.copied else 0
+        care.scrubbed = compared.index if compared.index < core.upto.copied else 0
         return
-    core.copied = compared.index
+    core.upto.copied = compared.index
     if compared.index < _permitted(core):
         core.out.compare.append(Compare(compared.index, _permitted(core), reopen=False))
         return
     if isinstance(leader, Leader):
-        core.written = max(core.written, compared.index)
+        core.upto.written = max(core.upto.written, compared.index)
         if compared.size > end and not core.seen_written and not core.has_copy:
             # Somebody else has written here, or this node was paused and a newer leader has (rule 68).
             care.state, care.question = FileState.DOUBTED, leader.ask()
@@ -108,7 +110,7 @@ def on_failed(core: CoreState, error: str) -> None:
 
 def on_synced(core: CoreState, synced: FileSynced) -> None:
     """The file is fsynced up to the end of a round."""
-    core.synced = max(core.synced, synced.index)
+    core.upto.synced = max(core.upto.synced, synced.index)
     if core.keeps_file and core.file.state is FileState.GOOD:
         core.file.failures = 0
         if core.file_error:
@@ -127,12 +129,12 @@ def look_after(core: CoreState) -> None:
     care.sync_at = core.now + core.timing.sync_every
     if care.state is not FileState.GOOD:
         return
-    if core.in_file > core.synced:
+    if core.in_file > core.upto.synced:
         core.out.sync.append(core.in_file)
     if not isinstance(leader, Leader) or leader.chain is None:
         core.out.check.append(core.log.round(core.in_file).end)
     if core.has_copy:
-        core.out.compare.append(Compare(care.scrubbed, core.copied, reopen=False, scrub=True))
+        core.out.compare.append(Compare(care.scrubbed, core.upto.copied, reopen=False, scrub=True))
 
 
 # --- a copy of the file on every node (docs/decisions/0010) ---
@@ -145,22 +147,22 @@ def follow(core: CoreState) -> None:
             look_after(core)
         if core.file.state is not FileState.GOOD:
             restore(core)
-    if core.file.state is not FileState.GOOD or core.copied >= core.written or core.out.copies or core.out.writes:
+    if core.file.state is not FileState.GOOD or core.upto.copied >= core.upto.written or core.out.copies or core.out.writes:
         return
-    if not fill(core, min(core.written, core.log.decided)):
-        _compare(core, core.copied, reopen=False)
+    if not fill(core, min(core.upto.written, core.log.decided)):
+        _compare(core, core.upto.copied, reopen=False)
 
 
 def fill(core: CoreState, upto: int, part: bytes = b"") -> bool:
     """Write what this node's copy lacks up to round `upto`, and `part` of the next one; False if that is impossible now."""
-    if core.file.state is not FileState.GOOD or upto - core.copied > AT_ONCE:
+    if core.file.state is not FileState.GOOD or upto - core.upto.copied > AT_ONCE:
         return False
-    after = min(core.copied, upto)
+    after = min(core.upto.copied, upto)
     data = b"".join([rendered(core.log.round(index)) for index in range(after + 1, upto + 1)]) + part
     if data:
         core.out.copies.append(Copy(upto, core.log.round(after).end, data))
     else:
-        core.copied = max(core.copied, upto)
+        core.upto.copied = max(core.upto.copied, upto)
     return True
 
 
@@ -171,4 +173,4 @@ def on_copied(core: CoreState, done: Copied) -> None:
     elif done.short:
         check(core)
     elif core.file.state is FileState.GOOD:
-        core.copied = max(core.copied, done.copy.upto)
+        core.upto.copied = max(core.upto.copied, done.copy.upto)

@@ -74,7 +74,7 @@ def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | No
         return None
     check_version(path, header, _SEGMENT_MAGIC, JOURNAL_VERSION, _SEGMENT.size)
     head = header[: _SEGMENT.size]
-    magic, version, node, tag, found, first = _SEGMENT.unpack(head)
+    magic, version, node, tag, stored_number, first = _SEGMENT.unpack(head)
     if magic != _SEGMENT_MAGIC or _CRC.unpack_from(header, _SEGMENT.size)[0] != zlib.crc32(head):
         return None
     if version != JOURNAL_VERSION:
@@ -83,7 +83,7 @@ def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | No
             " wrote it."
         )
     check_owner(path, (tag, node), owner)
-    return int(first) if found == number else None
+    return int(first) if stored_number == number else None
 
 
 def owner_of(header: bytes, path: str) -> Owner | None:

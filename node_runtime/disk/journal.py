@@ -203,19 +203,19 @@ class Journal:
         self._check_usable()
         if not 1 <= first <= self._map.last:
             return []
-        found: list[Round] = []
+        rounds: list[Round] = []
         try:
             segment, offset = self._map.find(first)
-            while segment <= self._segment and self._read_segment(segment, offset, first, max_bytes, found):
+            while segment <= self._segment and self._read_segment(segment, offset, first, max_bytes, rounds):
                 segment, offset = segment + 1, SEGMENT_HEADER
         except OSError as error:
             raise self._fail(error) from None
-        if not found:
+        if not rounds:
             raise JournalError(
                 f"round {first} cannot be read back from {self._directory} (rule 21). Restart the node: it will detect the"
                 " damage and fetch the rounds from the others."
             )
-        return found
+        return rounds
 
     def close(self) -> None:
         """Give everything back, the lock last."""
@@ -223,25 +223,25 @@ class Journal:
         self._state.close()
         self._storage.close(self._lock)
 
-    def _read_segment(self, segment: int, offset: int, first: int, max_bytes: int, found: list[Round]) -> bool:
-        """Add live rounds of one segment to `found`; whether the next segment is wanted too."""
+    def _read_segment(self, segment: int, offset: int, first: int, max_bytes: int, rounds: list[Round]) -> bool:
+        """Add live rounds of one segment to `rounds`; whether the next segment is wanted too."""
         storage = self._storage
         current = segment == self._segment
         handle = self._handle if current else storage.open(f"{self._directory}/{segment_name(segment)}")
-        taken = sum(len(round_.encoded) for round_ in found)
+        taken = sum(len(round_.encoded) for round_ in rounds)
         try:
             size = self._end if current else storage.info(handle).size
             for frame in FrameReader(storage, handle, size, self._seed).frames(offset):
-                wanted = first + len(found)
+                wanted = first + len(rounds)
                 live_to = min(frame.after + frame.held, self._map.live_to(frame.number))
                 if not frame.after < wanted <= live_to:
                     continue
                 for round_ in unpack_rounds(frame.payload, frame.held)[wanted - frame.after - 1 : live_to - frame.after]:
                     taken += len(round_.encoded)
-                    if found and taken > max_bytes:
+                    if rounds and taken > max_bytes:
                         return False
-                    found.append(round_)
-            return first + len(found) <= self._map.last
+                    rounds.append(round_)
+            return first + len(rounds) <= self._map.last
         finally:
             if not current:
                 storage.close(handle)

@@ -104,10 +104,10 @@ class SharedFile:
 
     def _size(self) -> int:
         """The size of the file at the path; opens it again where somebody removed or replaced it."""
-        found = self._storage.info_at(self.path)
-        if found is None or found.identity != self._identity:
+        info = self._storage.info_at(self.path)
+        if info is None or info.identity != self._identity:
             return self._reopen()
-        return found.size
+        return info.size
 
     def size(self) -> int:
         """The size in bytes.
@@ -154,10 +154,10 @@ class SharedFile:
 
     def _set(self, position: int, wanted: bytes, rewrite: bool) -> int:
         """Make the file hold `wanted` at `position`; how many bytes of it were not there."""
-        found = self._storage.pread(self._handle, len(wanted), position)
-        if found == wanted and not rewrite:
+        actual = self._storage.pread(self._handle, len(wanted), position)
+        if actual == wanted and not rewrite:
             return 0
-        parts = list(_differences(found, wanted))
+        parts = list(_differences(actual, wanted))
         for low, high in [(0, len(wanted))] if rewrite else parts:
             write_all(self._storage, self._handle, wanted[low:high], position + low)
         return sum(high - low for low, high in parts)
@@ -214,11 +214,11 @@ class SharedFile:
         return disk_error(self.path, error, FileDiskError)
 
 
-def _differences(found: bytes, wanted: bytes) -> Iterator[tuple[int, int]]:
-    """The parts [low, high) of `wanted` that `found` does not have; parts that are close to each other are one."""
+def _differences(actual: bytes, wanted: bytes) -> Iterator[tuple[int, int]]:
+    """The parts [low, high) of `wanted` that `actual` does not have; parts that are close to each other are one."""
     low = high = -1
-    for at in range(0, len(found), _STEP):
-        old, new = found[at : at + _STEP], wanted[at : min(at + _STEP, len(found))]
+    for at in range(0, len(actual), _STEP):
+        old, new = actual[at : at + _STEP], wanted[at : min(at + _STEP, len(actual))]
         if old == new:
             continue
         places = [at + place for place, pair in enumerate(zip(old, new, strict=True)) if pair[0] != pair[1]]
@@ -226,11 +226,11 @@ def _differences(found: bytes, wanted: bytes) -> Iterator[tuple[int, int]]:
             yield low, high
             low = -1
         low, high = low if low >= 0 else places[0], places[-1] + 1
-    if len(found) < len(wanted):
-        if low >= 0 and len(found) - high > _STEP:
+    if len(actual) < len(wanted):
+        if low >= 0 and len(actual) - high > _STEP:
             yield low, high
             low = -1
-        low, high = low if low >= 0 else len(found), len(wanted)
+        low, high = low if low >= 0 else len(actual), len(wanted)
     if low >= 0:
         yield low, high
 
@@ -263,9 +263,9 @@ class PrefixCheck:
             self.mismatch_at = None
         if self.mismatch_at is not None or offset >= self.size:
             return
-        found = self._bytes(offset, min(len(data), self.size - offset))
-        if not data.startswith(found):
-            same = next(at for at, pair in enumerate(zip(found, data, strict=False)) if pair[0] != pair[1])
+        actual = self._bytes(offset, min(len(data), self.size - offset))
+        if not data.startswith(actual):
+            same = next(at for at, pair in enumerate(zip(actual, data, strict=False)) if pair[0] != pair[1])
             self.mismatch_at = offset + same
 
     def _bytes(self, offset: int, length: int) -> bytes:
@@ -289,15 +289,15 @@ def claim(
     mark = identity.hex().encode() + b"\n"
     with disk_errors(marks):
         make_dir(storage, marks)
-        known = [entry for entry in storage.listdir(marks) if entry.startswith("node_") and "." not in entry]
-        if name in known:
-            found = _content(storage, f"{marks}/{name}")
-            if found == REPLACED and fresh:
+        marked = [entry for entry in storage.listdir(marks) if entry.startswith("node_") and "." not in entry]
+        if name in marked:
+            old_mark = _content(storage, f"{marks}/{name}")
+            if old_mark == REPLACED and fresh:
                 replace()
                 storage.close(create_durably(storage, marks, name, mark))
-            elif len(found) > len(mark):  # later versions will say more
+            elif len(old_mark) > len(mark):  # later versions will say more
                 raise NewerFormatError(f"{marks}/{name}")
-            elif found != mark:
+            elif old_mark != mark:
                 raise SharedFileError(
                     f"the journal of node {node} that {path} was written with is gone, so it is not the same voter any more"
                     " (rule 28). Restore the journal, or run `votesync up --fresh`, which moves the file to"
@@ -305,7 +305,7 @@ def claim(
                 )
             return
         output = storage.info_at(path)
-        if fresh and not known and output is not None and output.size:
+        if fresh and not marked and output is not None and output.size:
             raise SharedFileError(
                 f"{path} contains {output.size} bytes that this cluster did not write. Run `votesync up --fresh`, which moves"
                 " it to output-<UTC time>.txt, or move it yourself."

@@ -75,8 +75,8 @@ class StateFile:
         """
         path = f"{data_dir}/{STATE_NAME}"
         with disk_errors(path):
-            found = storage.info_at(path)
-            if found is None or found.size == 0:
+            info = storage.info_at(path)
+            if info is None or info.size == 0:
                 return None
             handle = storage.open(path)
             halves = [storage.pread(handle, SLOT_BYTES, place) for place in (0, SLOT_BYTES)]
@@ -193,14 +193,14 @@ def check_version(path: str, data: bytes, magic: bytes, own: int, size: int) -> 
         raise NewerFormatError(path)
 
 
-def check_owner(path: str, found: tuple[bytes, int], own: tuple[bytes, int]) -> None:
+def check_owner(path: str, stored: tuple[bytes, int], own: tuple[bytes, int]) -> None:
     """Compare (cluster tag, node) of a file with this node's.
 
     Raises: JournalError (rule 27).
     """
-    if found[0] != own[0]:
+    if stored[0] != own[0]:
         raise JournalError(
             f"{path} belongs to another cluster. Give this node its own DATA_DIR, or set CLUSTER back to the old name."
         )
-    if found[1] != own[1]:
-        raise JournalError(f"{path} belongs to node {found[1]}, but this is node {own[1]}. Give each node its own DATA_DIR.")
+    if stored[1] != own[1]:
+        raise JournalError(f"{path} belongs to node {stored[1]}, but this is node {own[1]}. Give each node its own DATA_DIR.")

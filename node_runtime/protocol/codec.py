@@ -305,14 +305,14 @@ def read_header(data: bytes | bytearray, at: int, tag: bytes) -> tuple[int, int,
 
     Raises: PeerProtocolError for a wrong magic, version, cluster, type or length (rule 51).
     """
-    magic, version, kind, found, sender, length, _ = FRAME.unpack_from(data, at)
+    magic, version, kind, cluster, sender, length, _ = FRAME.unpack_from(data, at)
     if magic != MAGIC:
         raise PeerProtocolError(
             "speaks TLS, but this node does not" if magic == _TLS else "not a votesync peer (wrong magic number)"
         )
     if version != PROTOCOL_VERSION and version != EARLY_VERSION and (version, kind) != (_OPENING, HELLO):
         raise PeerVersionError(_about_version(version))
-    if found != tag:
+    if cluster != tag:
         raise PeerProtocolError("belongs to another cluster")
     if kind not in _DECODERS and kind != HELLO:
         raise PeerProtocolError(f"unknown message type {kind}")

@@ -39,7 +39,7 @@ class Reader:
 
     def names(self, count: int, form: struct.Struct) -> list[tuple[Any, ...]]:
         """So many names, as `name_bytes` wrote them, each with the fields of a struct that stands behind it."""
-        data, at, found = self._data, self.at, []
+        data, at, entries = self._data, self.at, []
         for _ in range(count):
             start, at = at + 1, at + 1 + (data[at] if at < len(data) else 0)
             if not start < at <= start + MAX_SESSION:
@@ -47,10 +47,10 @@ class Reader:
             name = data[start:at]
             if at + form.size > len(data) or not name.isascii():
                 raise PeerProtocolError("a session name is cut short or not ASCII")
-            found.append((name.decode("ascii"), *form.unpack_from(data, at)))
+            entries.append((name.decode("ascii"), *form.unpack_from(data, at)))
             at += form.size
         self.at = at
-        return found
+        return entries
 
     def columns(self, typecodes: str, count: int) -> list[array[int]]:
         """For each type so many integers, as `column_bytes` wrote them."""

@@ -63,7 +63,7 @@ def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path: Path)
     mark = tmp_path / "shared/.votesync/load/node_0"
     mark.parent.mkdir(parents=True)
     mark.write_bytes(REPLACED)
-    assert [opened(tmp_path, 1, node=0).state.is_new for _ in range(2)] == [True, True]
+    assert [opened(tmp_path, 1, node=0).state.seat.is_new for _ in range(2)] == [True, True]
 
 
 def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path: Path) -> None:

@@ -160,7 +160,7 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant(
-        "foreign journal accepted", "27", "disk/term_file.py", "    if found[0] != own[0]:\n", "    if False:\n", (JOURNAL,)
+        "foreign journal accepted", "27", "disk/term_file.py", "    if stored[0] != own[0]:\n", "    if False:\n", (JOURNAL,)
     ),
     Mutant("second user let in", "27", "disk/journal.py", "    if not storage.lock(lock):\n", "    if False:\n", (JOURNAL,)),
     Mutant("start empty without the state", "28", "disk/journal.py", "        if there:\n", "        if False:\n", (JOURNAL,)),
@@ -184,12 +184,17 @@ MUTANTS = (
         "a node without its journal let in",
         "28",
         "disk/shared_file.py",
-        "            elif found != mark:\n",
+        "            elif old_mark != mark:\n",
         "            elif False:\n",
         (SHARED,),
     ),
     Mutant(
-        "frames of another cluster taken", "51", "protocol/codec.py", "    if found != tag:\n", "    if False:\n", (HOSTILE,)
+        "frames of another cluster taken",
+        "51",
+        "protocol/codec.py",
+        "(version))\n    if cluster != tag:",
+        "(version))\n    if False:",
+        (HOSTILE,),
     ),
     Mutant(
         "a round may contradict itself",

@@ -11,7 +11,7 @@ from typing import Any
 from node_runtime.core.consensus import Core
 from node_runtime.core.intake import Accepted, Refused
 from node_runtime.core.log import Log
-from node_runtime.core.state import Follower, Leader, Timing
+from node_runtime.core.state import Follower, Leader, Limits, Seat, Timing
 from node_runtime.core.steps import (
     Asked,
     Compare,
@@ -51,10 +51,24 @@ class Peer:
         log = Log(lambda first, most: self.journal[first - 1 : first])
         log.restore(0, self.journal, decided)
         draw = lambda low, high: min(high, low + me * 20 * MILLI)  # noqa: E731 - node 0 is always the first to stand
+        seat = Seat(bytes([me + 1 if group.first < group.nodes else 0]) * 16, is_new=me >= group.first)
+        limits = dict(group.options)
+        queue_messages = limits.pop("queue_messages", 8192)
         self.core = Core(
-            me, range(group.first), group.policy, TIMING, hard, log, draw, group.now, synced=synced, copied=self._good(log),
-            journal=bytes([me + 1 if group.first < group.nodes else 0]) * 16, is_new=me >= group.first, **group.options
-        )  # fmt: skip
+            me,
+            range(group.first),
+            group.policy,
+            TIMING,
+            hard,
+            log,
+            draw,
+            group.now,
+            synced=synced,
+            copied=self._good(log),
+            seat=seat,
+            limits=Limits(**limits),
+            queue_messages=queue_messages,
+        )
         self.state = self.core.state
 
     def feed(self, *inputs: Input) -> None:
@@ -108,7 +122,7 @@ class Peer:
         """It starts an election at this tick, hears no leader until then, and has not voted for long."""
         assert not isinstance(self.state.role, Leader)
         self.state.role.deadline = until
-        self.state.voted_at = -(1 << 40)
+        self.state.election.voted_at = -(1 << 40)
         if isinstance(self.state.role, Follower):
             self.state.role.heard = -(1 << 40)
 
@@ -168,7 +182,7 @@ class Group:
     def restart(self, me: int, **changes: Any) -> Peer:
         """A node starts with what it had made durable, or with what the test says."""
         old = self.peers[me]
-        kept = {"hard": old.hard, "journal": old.journal, "decided": old.state.log.decided, "synced": old.state.synced}
+        kept = {"hard": old.hard, "journal": old.journal, "decided": old.state.log.decided, "synced": old.state.upto.synced}
         self.peers[me] = Peer(self, me, **{**kept, **changes})
         return self.peers[me]
 

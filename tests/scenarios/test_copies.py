@@ -141,7 +141,7 @@ def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone() ->
     group.restart(2)
     group.advance(300)
     log = group.peers[2].state.log
-    assert group.files[2] == b"".join(rendered(log.round(index)) for index in range(1, group.peers[2].state.written + 1))
+    assert group.files[2] == b"".join(rendered(log.round(index)) for index in range(1, group.peers[2].state.upto.written + 1))
 
 
 def test_a_new_leader_fills_its_copy_and_the_others_follow() -> None:

@@ -50,6 +50,9 @@ class Process:
         self._note_disk()
         self.done.clear()
 
+    def connect(self, members):
+        """There is no network."""
+
     def broadcast(self, peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
         self._note_disk()
         self.said.append(message)
@@ -136,9 +139,9 @@ def test_rule_66_the_first_timer_starts_when_the_disk_is_done(disk: SimDisk) -> 
 def test_rule_66_the_core_learns_how_long_the_disk_took(disk: SimDisk) -> None:
     process = Process(disk)
     process.run(Received(1, VoteRequest(1, 0, 0, pre=False)))
-    assert process.core.state.slack == 2 * 2 * FSYNC, "the vote is fsynced twice"
+    assert process.core.state.election.slack == 2 * 2 * FSYNC, "the vote is fsynced twice"
     process.run(from_leader(chain((1, []))))
-    assert process.core.state.slack == 2 * FSYNC
+    assert process.core.state.election.slack == 2 * FSYNC
 
 
 def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk: SimDisk) -> None:
@@ -253,7 +256,7 @@ def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk: SimDi
     process.run(Submitted([msg()], process))
     process.run(after=20)
     process.run(after=2000)
-    assert process.core.state.synced == process.core.state.log.last.index
+    assert process.core.state.upto.synced == process.core.state.log.last.index
     assert "file_errors" not in process.core.state.counters
 
 
@@ -274,7 +277,7 @@ def test_a_file_that_an_editor_has_saved_under_its_name_is_repaired_from_its_beg
     for _ in range(3):
         process.run(after=2000)
     whole = disk.content(FILE)
-    assert process.core.state.synced == process.core.state.log.last.index
+    assert process.core.state.upto.synced == process.core.state.log.last.index
     disk.put(FILE, whole.replace(b"Container", b"CONTAINER"))
     for _ in range(3):
         process.run(after=2000)
@@ -327,7 +330,7 @@ def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk: SimDisk, harm: str
     process.run(Submitted([msg("a", 1), msg("b", 1, 2)], process))
     process.run(after=20)
     process.run(after=2000)
-    assert process.core.state.synced == process.core.state.copied == 3
+    assert process.core.state.upto.synced == process.core.state.upto.copied == 3
     process.run(Submitted([msg("c", 1)], process))
     process.run(after=20)  # the journal knows by now that three rounds are fsynced in the copy
     right = disk.content(FILE)
@@ -335,7 +338,7 @@ def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk: SimDisk, harm: str
     process.storage.kill()
     disk.put(FILE, changes.get(harm, right))
     again = Process(disk, nodes=1, has_copy=True)
-    assert again.core.state.copied == (2 if harm in ("changed", "cut") else 3)
+    assert again.core.state.upto.copied == (2 if harm in ("changed", "cut") else 3)
     again.run(after=2000)
     again.run(after=2000)
     assert disk.content(FILE) == right
@@ -345,7 +348,7 @@ def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk: SimDi
     disk.put("/shared/.votesync/duties/node_0", REPLACED)
     disk.put(FILE, b"decided long ago\n")
     process = Process(disk, has_copy=True)
-    assert process.core.state.is_new
+    assert process.core.state.seat.is_new
     for _ in range(3):
         process.run(after=2000)
     assert disk.content(FILE) == b"decided long ago\n"

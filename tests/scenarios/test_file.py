@@ -89,7 +89,7 @@ def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too() -> None:
     peer = solo(term=1, journal=rounds, decided=3)
     ballot = heartbeat(log_of(rounds), 1, decided=3, written=3)
     step(peer, (1, replace(ballot, synced=2)))
-    assert (peer.state.written, peer.state.synced) == (3, 2)
+    assert (peer.state.upto.written, peer.state.upto.synced) == (3, 2)
     peer.group.now += 5000 * MILLI
     step(peer)
     step(peer, (1, VoteReply(1, 2, True, True)))
@@ -102,7 +102,7 @@ def test_rule_44_a_follower_learns_from_the_leader_what_is_fsynced() -> None:
     group = seated()
     three(group)
     group.advance(3000)
-    assert [peer.state.synced for peer in group.peers] == [2, 2, 2]
+    assert [peer.state.upto.synced for peer in group.peers] == [2, 2, 2]
 
 
 def test_rule_44_a_new_leader_grants_no_turn_before_the_file_is_compared() -> None:
@@ -160,7 +160,7 @@ def test_noops_are_skipped() -> None:
     group.submit(0, msg())
     group.advance(30)
     assert group.file == truth(group)
-    assert group.peers[0].state.written == 5
+    assert group.peers[0].state.upto.written == 5
 
 
 def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newer_leader() -> None:

@@ -83,7 +83,7 @@ def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it() -> None:
         made.advance(2000)
     assert made.peers[0].state.nodes == (0,)
     new = made.restart(1, hard=made.peers[3].hard, journal=(), decided=0, synced=0)  # as empty as node 3
-    new.state.is_new, new.state.journal = True, b"another journal!"
+    new.state.seat.is_new, new.state.seat.journal = True, b"another journal!"
     step(new, (0, Invite(made.peers[0].state.term, (Member(1, ANY_JOURNAL, False, "node:1"),))))
     made.drop = without(0)  # type: ignore[assignment]
     made.advance(3000)
@@ -370,7 +370,7 @@ def test_rule_86_a_withdrawn_invitation_expels_the_key_too() -> None:
 def empty(made: Group, seat: int) -> Peer:
     """The node's disk is gone without a word: it starts anew, as if the cluster had never begun."""
     peer = made.restart(seat, hard=HardState(), journal=(), decided=0, synced=0)
-    peer.state.journal = b"another journal!"
+    peer.state.seat.journal = b"another journal!"
     return peer
 
 
@@ -416,12 +416,12 @@ def test_rule_84_a_node_that_is_late_is_named_when_it_comes() -> None:
 
 def test_rule_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_not_read() -> None:
     made = Group(4, first=3)
-    made.peers[1].state.journal = ANY_JOURNAL  # a node that does not name its journal
+    made.peers[1].state.seat.journal = ANY_JOURNAL  # a node that does not name its journal
     made.elect()
     made.submit(0, msg("a", 1, 1, 0))
     made.advance(500)
     assert made.peers[0].acks
-    made.peers[1].state.journal = member(1).journal
+    made.peers[1].state.seat.journal = member(1).journal
     made.advance(500)
     assert made.peers[0].state.log.members
 

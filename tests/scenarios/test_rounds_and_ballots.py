@@ -126,7 +126,7 @@ def test_rule_11_a_follower_truncates_only_from_the_first_conflict() -> None:
     out = step(peer, (1, heartbeat(log_of([]), 2, *new[:3])))
     assert out.rounds == new[2:3]
     assert peer.state.log.last == new[2]
-    assert peer.state.persisted == 2
+    assert peer.state.upto.persisted == 2
 
 
 def test_rule_11_rounds_replaced_within_a_step_are_not_written() -> None:
@@ -233,9 +233,9 @@ def test_rule_15_a_durable_point_has_an_index_and_a_term() -> None:
     step(peer, (1, heartbeat(log_of([]), 1, *old)))
     step(peer, (2, heartbeat(log_of([]), 2, *new)))
     peer.core.step(0, [Persisted(2, 1)])
-    assert peer.state.persisted == 0, "the round 2 of term 1 that reached the disk is not the round 2 of now"
+    assert peer.state.upto.persisted == 0, "the round 2 of term 1 that reached the disk is not the round 2 of now"
     peer.core.step(0, [Persisted(2, 2)])
-    assert peer.state.persisted == 2
+    assert peer.state.upto.persisted == 2
 
 
 # --- bounds ---
@@ -256,7 +256,7 @@ def test_rule_17_decided_but_unwritten_rounds_are_limited_too() -> None:
     for seq in range(1, 30):
         group.submit(1, msg("b", seq, seq, 1))
         group.advance(11)
-        assert group.peers[0].state.log.last.index - group.peers[0].state.written <= 4
+        assert group.peers[0].state.log.last.index - group.peers[0].state.upto.written <= 4
 
 
 def sent_to(group: Group, peer: int) -> list[int]:

@@ -55,7 +55,7 @@ def leader_of(peer: Peer) -> Peer:
 
 def test_rule_01_the_output_saves_before_it_sends() -> None:
     order = [field.name for field in fields(Output)]
-    assert order[:8] == ["state", "early", "bulk", "rounds", "replies", "copies", "writes", "compare"]
+    assert order[:9] == ["contacts", "state", "early", "bulk", "rounds", "replies", "copies", "writes", "compare"]
 
 
 def test_rule_01_a_vote_is_saved_before_it_is_sent() -> None:
@@ -252,7 +252,7 @@ def test_rule_08_the_others_may_hold_a_round_before_the_leader_does() -> None:
     peer = leader_of(candidate())
     step(peer, (1, Vote(1, 1, 1, No.YES)), (2, Vote(1, 1, 1, No.YES)))
     assert peer.state.log.decided == 1
-    assert peer.state.persisted == 0
+    assert peer.state.upto.persisted == 0
 
 
 def test_rule_08_ballots_are_sent_during_the_leaders_own_fsync() -> None:

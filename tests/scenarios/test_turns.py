@@ -148,7 +148,7 @@ def test_a_grant_that_arrives_before_its_round_waits_for_it() -> None:
     assert (out.writes, out.replies) == ([], [])
     out = step(peer, (0, heartbeat(log_of(rounds[:1]), 1, rounds[1])))
     assert [write.data for write in out.writes] == [rendered(rounds[1])]
-    assert peer.state.parked is None
+    assert peer.state.writer.early_grant is None
 
 
 def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped() -> None:
@@ -157,7 +157,7 @@ def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped() -> None:
     step(peer, (0, grant(rounds[1])))
     out = step(peer, (2, heartbeat(log_of(rounds[:1]), 2, rounds[1])))
     assert out.writes == []
-    assert peer.state.parked is None
+    assert peer.state.writer.early_grant is None
 
 
 def test_rule_42_a_grant_of_an_older_term_is_ignored() -> None:
@@ -336,9 +336,9 @@ def test_a_report_about_a_different_version_of_the_round_is_ignored() -> None:
     ours, theirs = chain((1, [msg("b", 1, 1, 1)])), chain((1, [msg("b", 1, 1, 1, "theirs")]))
     peer = follower(*ours)
     step(peer, (0, Written(1, 1, theirs[0].digest, 0, 0, last=True)))
-    assert (peer.state.log.decided, peer.state.written) == (0, 0)
+    assert (peer.state.log.decided, peer.state.upto.written) == (0, 0)
     step(peer, (0, Written(1, 1, ours[0].digest, 0, 0, last=True)))
-    assert (peer.state.log.decided, peer.state.written) == (1, 1)
+    assert (peer.state.log.decided, peer.state.upto.written) == (1, 1)
 
 
 def test_progress_reports_keep_a_long_round_from_timing_out() -> None:
@@ -355,9 +355,9 @@ def test_progress_reports_keep_a_long_round_from_timing_out() -> None:
         group.submit(node, *(msg(f"s{node}", seq, seq * 2 + node, node) for seq in range(1, 21)))
     started = group.now
     leader = group.peers[0].state
-    while leader.written < 2 and group.now < started + 2000 * MILLI:
+    while leader.upto.written < 2 and group.now < started + 2000 * MILLI:
         group.advance(15)
         group.wire, held[:] = held[:], []
     assert group.now - started > 2 * 250 * MILLI, "the round took longer than a turn may"
-    assert (leader.written, leader.counters.get("timeouts")) == (2, None)
+    assert (leader.upto.written, leader.counters.get("timeouts")) == (2, None)
     assert group.file == truth(group)

@@ -131,8 +131,10 @@ class ByPermission(Checker):
         if node.core is None:
             raise Violation(self, f"node {node.id} wrote up to {end} while it started")
         state = node.state
-        if not isinstance(state.role, Leader) and end > world.truth.ends[state.done[1]]:
-            raise Violation(self, f"node {node.id} wrote up to {end}, and its last turn was in round {state.done[1]}")
+        if not isinstance(state.role, Leader) and end > world.truth.ends[state.writer.last_turn[1]]:
+            raise Violation(
+                self, f"node {node.id} wrote up to {end}, and its last turn was in round {state.writer.last_turn[1]}"
+            )
 
 
 def file_checkers() -> list[Checker]:

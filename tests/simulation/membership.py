@@ -59,7 +59,7 @@ def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
 
 
 def _names(members: tuple[Member, ...], node: SimNode) -> bool:
-    return node.core is not None and (node.id, node.state.journal) in [(each.seat, each.journal) for each in members]
+    return node.core is not None and (node.id, node.state.seat.journal) in [(each.seat, each.journal) for each in members]
 
 
 def is_calm(world: World) -> bool:

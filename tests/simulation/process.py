@@ -95,7 +95,7 @@ class SimNode:
     @property
     def was_member(self) -> bool:
         """Whether it has ever been a member with its present journal."""
-        return self.core is None or not self.state.is_new or not is_outside(self.state)
+        return self.core is None or not self.state.seat.is_new or not is_outside(self.state)
 
     @property
     def is_member(self) -> bool:
@@ -135,7 +135,7 @@ class SimNode:
         self._inbox, self._held, self._queue, self.paused, self.frozen = [], [], [], False, False
         self._woken_for, self.busy_until = -1, 0
         before, self.durable = self.durable, durable
-        self._decided, self._written, self._synced = log.decided, core.state.in_file, core.state.synced
+        self._decided, self._written, self._synced = log.decided, core.state.in_file, core.state.upto.synced
         self.trace({"event": "start", "last": log.last.index, "decided": log.decided, "recovering": core.state.recovering})
         self.world.tell.on_boot(self, before)
         self.world.network.link_up(self.id)
@@ -208,6 +208,9 @@ class SimNode:
         return int(max(self.world.now, self.busy_until) * self.rate) + self.skew + START
 
     # --- what the duties need (Outside) ---
+
+    def connect(self, members):
+        """Every node can be reached without that."""
 
     def broadcast(self, peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
         """Queue one message for several peers."""
@@ -318,9 +321,9 @@ class SimNode:
         for index in range(self._decided + 1, state.log.decided + 1):
             tell.on_decided(self, state.log.round(index))
         self._decided = state.log.decided
-        if state.in_file != self._written or state.synced != self._synced:
-            self._written, self._synced = state.in_file, state.synced
-            tell.on_written(self, state.in_file, state.synced)
+        if state.in_file != self._written or state.upto.synced != self._synced:
+            self._written, self._synced = state.in_file, state.upto.synced
+            tell.on_written(self, state.in_file, state.upto.synced)
 
     def _die(self, start: int) -> None:
         """The process of this start ends, if it has not been killed already, and is started again."""

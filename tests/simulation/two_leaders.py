@@ -91,7 +91,7 @@ def _wish(leader: SimNode, change: str, spare: SimNode, member: SimNode) -> None
 def _change(leader: SimNode, change: Change) -> None:
     """As if the operator had asked for it; but here, nothing except rule 78 stands in the way."""
     assert isinstance(leader.state.role, Leader)
-    leader.state.known.add(change.seat)
+    leader.state.links.seats.add(change.seat)
     leader.state.role.change = change
 
 
