@@ -52,6 +52,10 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/insight/report/page": {"base64", "jinja2", "markupsafe"},  # text into a template
     "votesync_cli/lab/grade/card": {"shlex", "xml.etree"},  # a command to paste, and JUnit's format
     "votesync_cli/lab/grade/scenarios": {"string"},  # templates
+    "votesync_cli/votes/events": {"msgspec"},  # a parser is pure
+    "votesync_cli/votes/recording": {"msgspec.structs"},  # copies an event
+    "votesync_cli/votes/wording": {"msgspec"},  # the same
+    "votesync_cli/verify/vote_evidence": {"msgspec"},  # a parser is pure
     "votesync_cli/verify/check": {"time"},  # to say how long it took
     "votesync_cli/verify/rules_journal": {  # the one module that reads the nodes' journals
         "os", "node_runtime.platform", "node_runtime.disk.frames", "node_runtime.disk.replay", "node_runtime.disk.storage",

@@ -21,7 +21,7 @@ def reported(maker: RunMaker, directory: Path) -> RunReport:
     histories = Histories()
     for path in sorted((run / "history").iterdir()):
         histories.read_file(path)
-    found = maker.recorded()
+    found = maker.recording()
     people = clients(histories, found.base)
     book = load_votes(line.encode() for log in maker.logs.values() for line in log)
     order = OrderReader(histories, people.sends)

@@ -13,7 +13,7 @@ from typing import Any
 
 from node_runtime.protocol.blocks import native_block, render_round
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.votes.recorded import Recorded, recorded
+from votesync_cli.votes.recording import Recording, read_recording
 
 EPOCH = 1_700_000_000_000_000  # Unix microseconds at the zero of the clock
 BOOT = "made"
@@ -152,10 +152,10 @@ class RunMaker:
         self.now += us
         self.say(node, "heal", fault=kind)
 
-    def recorded(self) -> Recorded:
+    def recording(self) -> Recording:
         """The run as `explain` and `timeline` read it."""
         logs = [self.logs[node] for node in sorted(self.logs)]
-        return recorded(logs, ([line.encode() for line in lines] for lines in self.histories.values()))
+        return read_recording(logs, ([line.encode() for line in lines] for lines in self.histories.values()))
 
     def lines(self) -> list[bytes]:
         """The shared file's."""

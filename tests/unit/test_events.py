@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import json
-from dataclasses import fields
+from collections.abc import Mapping
 
 import pytest
+from msgspec.structs import fields
 
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.votes.events import TYPES, Event, Happening, LogReader, PeerDown, Position
+from votesync_cli.votes.events import TYPES, Event, Gathered, Happening, LogReader, PeerDown, Position, TurnRow, TurnView
+from votesync_cli.votes.faults import FaultRule
 from votesync_cli.votes.wording import fold, mood, phrase, sentence
 
 SAMPLES = {
-    "int": 1, "str": "x", "tuple[int, ...]": [1], "TurnNumbers": [[1]], "tuple[TurnView, ...]": [[1, 1, 0, 9]],
-    "Mapping[int, int]": {"1": 1}, "Mapping[int, Gathered]": {"1": [1, 1]}, "FaultRule": {"kind": "cut"},
-}  # fmt: skip
+    int: 1,
+    str: "x",
+    tuple[int, ...]: [1],
+    tuple[TurnRow, ...]: [[1]],
+    tuple[TurnView, ...]: [[1, 1, 0, 9]],
+    Mapping[int, int]: {"1": 1},
+    Mapping[int, Gathered]: {"1": [1, 1]},
+    FaultRule: {"kind": "cut"},
+}
 BROKEN = ("", "{}", "Traceback", '{"ts":1,"node":0,"event":"peer_down"}', '{"ts":1,"node":0,"event":"restored","last":"x"}')
 
 
@@ -28,12 +36,12 @@ def start(ts: float, last: int = 9, term: int = 1) -> str:
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
 def test_every_event_of_the_log_has_a_type_with_its_fields(kind: str) -> None:
-    assert {own.name for own in fields(TYPES[kind])[len(fields(Event)) :]} == set(EVENTS[kind])
+    assert {*TYPES[kind].__struct_fields__} - {*Event.__struct_fields__} == set(EVENTS[kind])
 
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
 def test_every_event_of_the_log_has_a_wording(kind: str) -> None:
-    own = {field.name: SAMPLES.get(str(field.type)) for field in fields(TYPES[kind])[len(fields(Event)) :]}
+    own = {field.name: SAMPLES.get(field.type) for field in fields(TYPES[kind]) if field.name in EVENTS[kind]}
     event = LogReader().read(line(1.0, kind, 1, **own))
     assert event is not None
     assert phrase(event)
@@ -51,6 +59,11 @@ def test_an_event_has_the_logged_fields() -> None:
 @pytest.mark.parametrize("broken", BROKEN)
 def test_a_line_with_missing_fields_is_not_an_event(broken: str) -> None:
     assert LogReader().read(broken) is None
+
+
+def test_other_peoples_nodes_may_be_careless_with_optional_fields():
+    vote = LogReader().read(line(1, "vote", None, first=7, round=7, ok=1, reason=None, persist_us=0.5, seq="own"))
+    assert (vote.round, vote.ok, vote.reason, vote.digest, vote.persist_us, vote.term) == (7, True, "", "", None, 0)
 
 
 def test_an_event_knows_the_progress_of_its_log() -> None:

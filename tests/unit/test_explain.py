@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
@@ -13,12 +13,12 @@ from votesync_cli.insight.explain import Explanation, explain
 from votesync_cli.views import terminal  # noqa: F401 - registers the signs in ASCII
 from votesync_cli.views.page import text, words
 from votesync_cli.votes.blocks import FileRound, Wanted, find
-from votesync_cli.votes.recorded import recorded
+from votesync_cli.votes.recording import read_recording
 
 
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:
     """What is told of a block of the made-up run, or of its round."""
-    found = maker.recorded()
+    found = maker.recording()
     place = find(maker.lines(), wanted)
     assert place is not None
     chosen = [(trace, trace.chosen.ballot) for trace in found.traces.values() if trace.chosen]
@@ -80,7 +80,7 @@ def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
 
 
 def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first() -> None:
-    found, where = story().recorded(), place(story(), Wanted(line=1))
+    found, where = story().recording(), place(story(), Wanted(line=1))
     trace = next(trace for trace in found.traces.values() if trace.chosen and trace.chosen.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
@@ -116,7 +116,7 @@ def test_the_writer_and_the_granting_node_are_named() -> None:
 
 def test_a_manually_paused_writer_is_named() -> None:
     maker = story()
-    found = maker.recorded()
+    found = maker.recording()
     stalled = found.traces[4].timeouts[0].t
     found.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
     told = explain("r4", found, found.traces[4], None, None)
@@ -138,7 +138,7 @@ def test_a_stale_writer_is_explained_as_harmless() -> None:
 
 def test_missing_histories_and_logs_are_reported() -> None:
     maker = story()
-    found = recorded([])
+    found = read_recording([])
     told = explain("1", found, None, place(maker, Wanted(line=1)), None)
     assert told.exit_code == 3
     assert len(told.missing) == 2
@@ -153,7 +153,7 @@ def test_a_replaced_version_of_the_round_is_mentioned() -> None:
              "count": 1, "offset": 0, "size": 9, "messages": {}}
         )
     )  # fmt: skip
-    found = maker.recorded()
+    found = maker.recording()
     told = explain("r3", found, found.traces[3], None, None)
     assert any(step.kind == "replaced" for step in told.steps)
     assert any("never decided" in sentence for sentence in told.why)
@@ -163,7 +163,7 @@ def test_events_of_another_boot_are_placed_by_wall_clock_time() -> None:
     maker = story()
     shifted = [json.dumps({**json.loads(line), "mono": json.loads(line)["mono"] + 10**12}) for line in maker.logs[4]]
     maker.logs[4] = shifted
-    found = maker.recorded()
+    found = maker.recording()
     assert found.by_wall == len(shifted)
     assert max(event.t for event in found.events) < 10**9
 
@@ -192,6 +192,6 @@ def test_a_skewed_clock_does_not_move_a_nodes_events() -> None:
         return json.dumps({**told, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})
 
     skewed = line("fault", 20, 3600), line("follow", 30, 3600)
-    found = recorded([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])
+    found = read_recording([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])
     assert [event.t for event in found.events] == [10, 20, 30, 40, 50]
     assert found.by_wall == 0

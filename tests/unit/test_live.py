@@ -21,7 +21,7 @@ from votesync_cli.live.guard import MOST_TEXT, PAUSE, PER_SECOND, Guard
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.verb import run_page
 from votesync_cli.votes.events import LogReader
-from votesync_cli.votes.recorded import deeds_of
+from votesync_cli.votes.recording import deeds_of
 
 PARTS = {
     "page.css": "p {}",
@@ -39,7 +39,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words() -> None:
     maker.now += 5_000_000
     maker.say(3, "start", term=2, version=1, cluster="made", nodes=5, pid=1, last=6, writer="turns")
     maker.say(3, "follow", leader=2)
-    found = moments(timeline(maker.recorded()))
+    found = moments(timeline(maker.recording()))
     kinds = [moment.kind for moment in found]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
@@ -62,14 +62,14 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> 
         maker.now += 1_000_000
         maker.say(0, event, **more)
         maker.say(1, event, at=maker.now + 3000, **more)
-    picture = timeline(maker.recorded())
+    picture = timeline(maker.recording())
     (healed,) = [moment for moment in moments(picture) if moment.kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
     assert healed.end == max(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round() -> None:
-    picture = timeline(story().recorded())
+    picture = timeline(story().recording())
     data = run_data(picture, "t", lines={2: [Entry(1, 1, "1", "hello")]})
     row = next(row for row in data["rounds"] if row[0] == 2)
     number, start, took, state, leader, term, count, arrows, holds, marks, lines = row
@@ -84,7 +84,7 @@ def test_a_row_has_every_message_and_permission_of_its_round() -> None:
 
 
 def test_a_long_run_becomes_a_page_with_some_of_its_rounds() -> None:
-    picture = timeline(story().recorded())
+    picture = timeline(story().recording())
     picture.rounds = picture.rounds * (MOST_ROUNDS // 2)
     data = run_data(picture, "t")
     assert MOST_ROUNDS // 5 <= len(data["rounds"]) <= MOST_ROUNDS
@@ -147,7 +147,7 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() 
     assert [row[0] for row in chronicle.rows] == numbers
     assert asked[0][0] == 0
     assert asked[-1][1] == len(maker.file)
-    whole = run_data(timeline(maker.recorded()), "t")
+    whole = run_data(timeline(maker.recording()), "t")
     assert [row[:9] for row in chronicle.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
 
 

@@ -20,7 +20,7 @@ from votesync_cli.insight.report.nodes import Reign, Votes, reigns
 from votesync_cli.insight.report.story import story as story_of
 from votesync_cli.insight.timeline.diagram import Band
 from votesync_cli.verify.history import Histories
-from votesync_cli.votes.recorded import Deed, deeds_of, pauses
+from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def test_a_dead_leader_leads_until_another_node_loses_contact() -> None:
     maker.now += 400_000
     maker.say(1, "election", term=2, pre=False)
     maker.say(1, "leader", term=2, votes=[1, 2, 3], took_us=900)
-    first, second = reigns(maker.recorded().events)
+    first, second = reigns(maker.recording().events)
     assert (first.end, first.why) == (lost, "the connection was lost")
     assert second.node == 1
 
@@ -76,7 +76,7 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
         Band(3, 1_500_000, 9_000_000, "down", ""), Band(1, 8_000_000, 9_000_000, "down", ""),
         Band(0, 100, 3_000_000, "cut", ""), Band(2, 200, 3_000_100, "cut", ""), Band(4, 300, 4_000_000, "cut", ""),
     ]  # fmt: skip
-    found = stretches(bands, range(5), maker.recorded().events)
+    found = stretches(bands, range(5), maker.recording().events)
     down = Stretch(maker.now, 9_000_000, "down", (3,))
     assert found[:3] == [Stretch(100, 3_000_100, "cut", (0, 2)), Stretch(300, 4_000_000, "cut", (4,)), down]
     assert [stretch.text(5) for stretch in found] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
@@ -124,7 +124,7 @@ def test_events_before_the_cluster_was_recreated_are_ignored() -> None:
     maker.round(maker.send("0", 0))
     for node in range(5):
         maker.say(node, "start", term=0, version=1, cluster="made", nodes=5, pid=2, last=0, writer="winner")
-    kept = maker.recorded().events
+    kept = maker.recording().events
     assert {event.kind for event in kept} == {"start"}
     assert len(kept) == 5
 

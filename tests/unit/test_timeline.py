@@ -24,7 +24,7 @@ from votesync_cli.views.timeline import lines, spoken
 
 
 def drawn(maker: RunMaker | None = None, choice: Choice = EVERYTHING) -> Timeline:
-    return timeline((maker or story()).recorded(), choice)
+    return timeline((maker or story()).recording(), choice)
 
 
 def of_round(picture: Timeline, index: int) -> Counter[str]:
@@ -98,7 +98,7 @@ def test_a_killed_node_is_down_until_it_restarts() -> None:
 
 
 def test_a_manually_paused_node_has_a_band() -> None:
-    found = story().recorded()
+    found = story().recording()
     found.paused = [(found.events[0].t + 10_000, found.events[0].t + 30_000, 3), (0, 1, 2)]
     (band,) = [band for band in timeline(found).bands if band.kind == "paused"]
     assert (band.lane, band.start, band.end) == (3, 10_000, 30_000)
@@ -160,7 +160,7 @@ def verdict(line: int) -> list[str]:
 def test_a_violation_is_marked_at_the_round_of_its_line(line: int, index: int) -> None:
     maker = story()
     picture, failed = drawn(maker), failures(read_verdict(verdict(line)))
-    mark(picture, maker.recorded(), failed, offsets_of(maker.lines(), failed))
+    mark(picture, maker.recording(), failed, offsets_of(maker.lines(), failed))
     (violation,) = picture.violations
     spell = next(spell for spell in picture.rounds if spell.round == index)
     assert (violation.round, violation.start, violation.end) == (index, spell.start, spell.end)
@@ -175,14 +175,14 @@ def test_a_violation_in_a_vote_log_or_a_history_is_marked_there() -> None:
         {"rule": "no-loss", "status": "FAIL", "counterexample": {"what": "lost", "places": [place]}},
         {"rule": "one-writer", "status": "FAIL", "counterexample": {"what": "two", "places": [], "votes": [{"round": 4}]}},
     ]
-    mark(picture, maker.recorded(), failures(rows), {})
+    mark(picture, maker.recording(), failures(rows), {})
     assert [(violation.rule, violation.round) for violation in picture.violations] == [("no-loss", 3), ("one-writer", 4)]
 
 
 def test_a_violation_without_a_place_becomes_a_note() -> None:
     maker = story()
     picture = drawn(maker)
-    mark(picture, maker.recorded(), failures([{"rule": "complete", "status": "FAIL", "detail": "open"}]), {})
+    mark(picture, maker.recording(), failures([{"rule": "complete", "status": "FAIL", "detail": "open"}]), {})
     assert not picture.violations
     assert "complete" in picture.notes[0]
 

@@ -21,7 +21,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.votes.events import Event, Leader, LogReader, Start, Timeout
-from votesync_cli.votes.recorded import onto_axis
+from votesync_cli.votes.recording import onto_axis
 from votesync_cli.votes.wording import phrase
 
 _TOLD = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})

@@ -14,7 +14,7 @@ from votesync_cli.insight.explain import Explanation
 from votesync_cli.insight.explain import explain as explained
 from votesync_cli.runs.sources import Sources, gather, logs_before, meant, note_pauses, run_of, sources
 from votesync_cli.votes.blocks import FileRound, Wanted, find
-from votesync_cli.votes.recorded import Recorded, Sent
+from votesync_cli.votes.recording import Recording, Sent
 from votesync_cli.votes.rounds import RoundTrace
 
 WHAT = re.compile(
@@ -52,7 +52,7 @@ def explain(
     return _of_message(what, (asked["session"], int(asked["seq"])), found, chosen)
 
 
-def _of_line(what: str, line: int, found: Recorded, chosen: Sources) -> Explanation:
+def _of_line(what: str, line: int, found: Recording, chosen: Sources) -> Explanation:
     place = _look(chosen, Wanted(line=line))
     if place is None:
         name = chosen.output or "output.txt"
@@ -60,7 +60,7 @@ def _of_line(what: str, line: int, found: Recorded, chosen: Sources) -> Explanat
     return explained(what, found, _trace_at(found, place), place, _sent(found, place))
 
 
-def of_round(what: str, index: int, found: Recorded, chosen: Sources) -> Explanation:
+def of_round(what: str, index: int, found: Recording, chosen: Sources) -> Explanation:
     """Explain round `index`.
 
     Raises: Inconclusive where the logs say nothing of it.
@@ -76,7 +76,7 @@ def of_round(what: str, index: int, found: Recorded, chosen: Sources) -> Explana
     return explained(what, found, trace, place, None)
 
 
-def _of_message(what: str, message: tuple[str, int], found: Recorded, chosen: Sources) -> Explanation:
+def _of_message(what: str, message: tuple[str, int], found: Recording, chosen: Sources) -> Explanation:
     sent = found.sent.get(message)
     place = _look(chosen, Wanted(message=message)) if chosen.output is not None else None
     if place is None and sent is None:
@@ -99,7 +99,7 @@ def _look(chosen: Sources, wanted: Wanted) -> FileRound | None:
         return find(stream, wanted)
 
 
-def _trace_at(found: Recorded, place: FileRound) -> RoundTrace | None:
+def _trace_at(found: Recording, place: FileRound) -> RoundTrace | None:
     """The round whose decided version begins where this one does in the file."""
     fitting = [
         trace for trace in found.traces.values()
@@ -108,7 +108,7 @@ def _trace_at(found: Recorded, place: FileRound) -> RoundTrace | None:
     return max(fitting, key=lambda trace: (bool(trace.written), trace.round), default=None)
 
 
-def _sent(found: Recorded, place: FileRound) -> Sent | None:
+def _sent(found: Recording, place: FileRound) -> Sent | None:
     """The message of a block: the one with its number, where time and text agree, else any of its session that does."""
     block = place.block
     if block is None:

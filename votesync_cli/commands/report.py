@@ -34,7 +34,7 @@ from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.reader import Run, read
 from votesync_cli.verify.verdict import Report
-from votesync_cli.votes.recorded import Deed, Recorded, deeds_of
+from votesync_cli.votes.recording import Deed, Recording, deeds_of
 
 NAME = "report.html"
 MISSING = {  # notes for the sections that lack evidence
@@ -132,7 +132,7 @@ def _order(output: Path, size: int, histories: Histories | None, people: Clients
     return reader.result()
 
 
-def _broken(found: Recorded, verdict: Report | None, output: Path | None) -> tuple[Violation, ...]:
+def _broken(found: Recording, verdict: Report | None, output: Path | None) -> tuple[Violation, ...]:
     """The violations with the rounds in which they lie."""
     failed = failures(row.to_json() for row in verdict.failed) if verdict is not None else []
     if not failed or output is None:
@@ -150,7 +150,7 @@ def _deeds(run: Path | None) -> list[Deed]:
     return deeds_of(path.read_bytes().splitlines()) if path is not None and path.is_file() else []
 
 
-def _notes(known: store.Run | None, found: Recorded, people: Clients | None, *, is_recorded: bool) -> Iterator[str]:
+def _notes(known: store.Run | None, found: Recording, people: Clients | None, *, is_recorded: bool) -> Iterator[str]:
     if known is not None and (earlier := store.before(known)):
         names = " and ".join(run.name for run in earlier)
         yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."

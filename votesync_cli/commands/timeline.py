@@ -26,7 +26,7 @@ from votesync_cli.runs import store
 from votesync_cli.runs.sources import Sources, gather, meant, need_votes, note_pauses, run_of, sources
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.events import Ballot
-from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.recording import Recording
 
 MANY = 300  # rounds above which one flat picture is hard to read
 
@@ -85,7 +85,7 @@ def timeline(
 
 
 def judged_picture(
-    found: Recorded, chosen: Sources, judged: Sequence[Mapping[str, Any]], choice: Choice = EVERYTHING
+    found: Recording, chosen: Sources, judged: Sequence[Mapping[str, Any]], choice: Choice = EVERYTHING
 ) -> Timeline:
     """The run as a diagram. The rules that it breaks, as `verify` has `judged`, are marked where it breaks them."""
     failed = failures(judged)
@@ -94,7 +94,7 @@ def judged_picture(
     return picture
 
 
-def page(picture: Timeline, found: Recorded, output: Path | None, title: str, judged: Sequence[Mapping[str, Any]] = ()) -> str:
+def page(picture: Timeline, found: Recording, output: Path | None, title: str, judged: Sequence[Mapping[str, Any]] = ()) -> str:
     """A run as one interactive page, with the messages in the shared file and the verdict on it.
 
     Raises: OSError.
@@ -121,7 +121,7 @@ def page_parts() -> dict[str, str]:
 # --- the request ---
 
 
-def _choice(found: Recorded, rounds: str | None, last: int | None, *, clients: bool) -> Choice:
+def _choice(found: Recording, rounds: str | None, last: int | None, *, clients: bool) -> Choice:
     """The rounds to draw.
 
     Raises: UsageError.
@@ -144,7 +144,7 @@ def _choice(found: Recorded, rounds: str | None, last: int | None, *, clients: b
     return Choice(first, upto, clients)
 
 
-def _spoken_of(found: Recorded) -> str:
+def _spoken_of(found: Recording) -> str:
     told = found.traces
     return f"They cover rounds {min(told)} to {max(told)}." if told else "They contain no rounds."
 

@@ -27,7 +27,7 @@ from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Result, Table
 from votesync_cli.runs.sources import note_pauses, run_of, sources
 from votesync_cli.votes.events import AboutRound, LogReader
-from votesync_cli.votes.recorded import Recorded, recorded
+from votesync_cli.votes.recording import Recording, read_recording
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import Sampler, begin_of_last
 from votesync_cli.votes.stream import VoteStream
@@ -125,10 +125,10 @@ class Live:
         """Like `votesync timeline --rounds 7..`."""
         return drawn(self._since(first.ts - MARGIN), Choice(first.round))
 
-    def _since(self, moment: float) -> Recorded:
+    def _since(self, moment: float) -> Recording:
         """The evidence since `moment`; reading whole logs takes long after a few hours."""
         lines = self.engine.logs(self.project, self.project.vote_loggers, follow=False, since=moment)
-        found = recorded([[line.line for line in lines]])
+        found = read_recording([[line.line for line in lines]])
         note_pauses(found, run_of(self.common, None))
         return found
 

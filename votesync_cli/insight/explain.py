@@ -15,7 +15,7 @@ from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, r
 from votesync_cli.result import Part, Quote, Table
 from votesync_cli.votes.blocks import Block, FileRound
 from votesync_cli.votes.events import AboutRound, Event, Leader, Timeout
-from votesync_cli.votes.recorded import Recorded, Sent
+from votesync_cli.votes.recording import Recording, Sent
 from votesync_cli.votes.rounds import Proposal, RoundTrace
 from votesync_cli.votes.text import duration, some
 from votesync_cli.votes.wording import past, phrase
@@ -116,7 +116,7 @@ class Explanation:
 
 
 def explain(
-    question: str, found: Recorded, trace: RoundTrace | None, place: FileRound | None, message: Sent | None
+    question: str, found: Recording, trace: RoundTrace | None, place: FileRound | None, message: Sent | None
 ) -> Explanation:
     """Compose the answer."""
     hold = _hold_of(trace, place.block if place else None) if trace else None
@@ -207,7 +207,7 @@ def _voted(cast: Cast, proposal: Proposal) -> str:
     return f"node {cast.node}{own} voted {word}{disk}{late}{needless}"
 
 
-def _between(found: Recorded, steps: Sequence[Step], trace: RoundTrace | None) -> Iterator[Step]:
+def _between(found: Recording, steps: Sequence[Step], trace: RoundTrace | None) -> Iterator[Step]:
     """Elections, lost nodes and faults that may have delayed the round."""
     if not steps:
         return
@@ -375,7 +375,7 @@ def _named(other: Block, block: Block) -> str:
     return f"that of client {other.session} at node {other.node}, whose time is {when}"
 
 
-def _missing(found: Recorded, trace: RoundTrace | None, message: Sent | None, place: FileRound | None) -> Iterator[str]:
+def _missing(found: Recording, trace: RoundTrace | None, message: Sent | None, place: FileRound | None) -> Iterator[str]:
     if not found.events:
         yield "There are no vote logs, so ballots and turns are unknown: pass them with --votes or --run."
     elif trace is None:

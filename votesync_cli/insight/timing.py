@@ -198,7 +198,7 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
 
 def _runs(trace: RoundTrace, grant: Grant) -> list[_Run]:
     lines = (line for line in trace.turns if line.term == grant.term and line.attempt == grant.attempt and line.turns)
-    done = {(max(line.turns), line.node): line for line in lines}
+    done = {(max(line.numbers), line.node): line for line in lines}
     writers = ((number, grant.node if turn.owner in grant.absent else turn.owner)
                for number, turn in enumerate(grant.turns, grant.turn))  # fmt: skip
     runs = []

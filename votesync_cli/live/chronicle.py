@@ -10,7 +10,7 @@ from votesync_cli.insight.timeline.diagram import Timeline, live_picture
 from votesync_cli.insight.timeline.page import Entry, between, entries, round_rows
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.events import AboutRound, Event, Start
-from votesync_cli.votes.recorded import Deed, Recorded, from_events, pauses
+from votesync_cli.votes.recording import Deed, Recording, from_events, pauses
 from votesync_cli.votes.rounds import RoundTrace
 
 SETTLED = 0.3  # seconds after its last event in which late votes on a round may still come
@@ -96,7 +96,7 @@ class Chronicle:
         before, self.between = self.between, between(self.picture)
         return News([*grown, *rows], self.between if self.between != before else None, self.end)
 
-    def _ready(self, found: Recorded, now: float) -> Mapping[int, RoundTrace]:
+    def _ready(self, found: Recording, now: float) -> Mapping[int, RoundTrace]:
         heard: dict[int, float] = {}
         for event in self._open:
             heard[event.round] = max(heard.get(event.round, 0.0), event.heard)

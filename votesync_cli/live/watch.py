@@ -23,7 +23,7 @@ from votesync_cli.live.text import SharedText
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import recorder, store
 from votesync_cli.votes.events import LogReader
-from votesync_cli.votes.recorded import deeds_of
+from votesync_cli.votes.recording import deeds_of
 from votesync_cli.votes.sampling import Sampler, begin_of_last
 
 STEP = 0.25  # seconds between two looks at what the logs say

@@ -16,7 +16,7 @@ from votesync_cli.project.services import OUTPUT
 from votesync_cli.project.spec import LINKS
 from votesync_cli.runs import recorder, store
 from votesync_cli.votes.events import LogReader, Start
-from votesync_cli.votes.recorded import Recorded, deeds_of, pauses, recorded
+from votesync_cli.votes.recording import Recording, deeds_of, pauses, read_recording
 
 LINKS_LOG = f"{LINKS}.log"
 
@@ -149,13 +149,13 @@ def logs_before(run: store.Run | None) -> list[Path]:
     return [path for found in earlier for path in sorted((found.path / store.VOTES).glob("*.log"))]
 
 
-def gather(common: Common, chosen: Sources, before: Iterable[Path] = ()) -> Recorded:
+def gather(common: Common, chosen: Sources, before: Iterable[Path] = ()) -> Recording:
     """Read all evidence. `before` are the logs of earlier runs.
 
     Raises: EnvironmentFault where a file cannot be read.
     """
     try:
-        return recorded([*map(_lines, before), *log_lines(common, chosen)], map(_lines, chosen.histories))
+        return read_recording([*map(_lines, before), *log_lines(common, chosen)], map(_lines, chosen.histories))
     except OSError as error:
         raise EnvironmentFault(f"{error.filename} cannot be read: {error.strerror}.", "Check its permissions.") from error
 
@@ -172,7 +172,7 @@ def log_lines(common: Common, chosen: Sources) -> Iterable[Iterable[str | bytes]
     return map(_lines, chosen.logs)
 
 
-def note_pauses(found: Recorded, run: store.Run | None) -> None:
+def note_pauses(found: Recording, run: store.Run | None) -> None:
     """Add the pauses that the run recorded.
 
     Raises: EnvironmentFault.
@@ -188,7 +188,7 @@ def note_pauses(found: Recorded, run: store.Run | None) -> None:
     found.paused += pauses(deeds, found.base, last)
 
 
-def need_votes(found: Recorded) -> None:
+def need_votes(found: Recording) -> None:
     """Make sure that there are vote logs.
 
     Raises: Inconclusive.

@@ -16,6 +16,8 @@ from itertools import chain, pairwise
 from math import inf
 from typing import Any, NamedTuple
 
+import msgspec
+
 from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
@@ -438,6 +440,18 @@ class Repeats:
         return False
 
 
+def _decode(line: bytes) -> Event | None:
+    """Like `votelog.decode`, but faster. Whatever is not strict JSON is left to that."""
+    try:
+        event: Event = msgspec.json.decode(line)
+        is_event = event["event"] in votelog.EVENTS and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
+    except (KeyError, TypeError):
+        return None
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return votelog.decode(line)
+    return event if is_event else None
+
+
 def load_votes(lines: Iterable[bytes]) -> VoteBook:
     """Read vote logs: the lines of each node in the order of its log, those of different nodes in any.
 
@@ -446,7 +460,7 @@ def load_votes(lines: Iterable[bytes]) -> VoteBook:
     """
     book, newest, makings, repeats = VoteBook(), 0, Makings(), Repeats()
     for line in lines:
-        event = votelog.decode(line[max(0, line.find(b"{")) :])
+        event = _decode(line[max(0, line.find(b"{")) :])
         if event is None or repeats.has(event):
             continue
         if event["event"] == "start":

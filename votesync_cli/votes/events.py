@@ -1,37 +1,32 @@
-"""The vote log as typed events (docs/VOTELOG.md). Lines are parsed here and nowhere else. Pure.
+"""The vote log as typed events (docs/VOTELOG.md)., for everything that displays votes. Pure.
 
-Each class has the name and the fields of an event in the log; to support a new event, add a class. Timestamps are corrected
-for `fault skew`, and never decrease within a node's log.
+Each class has the name and the fields of an event in the log; to support a new event, add a class. A line that lacks a
+field without a default is ignored. Timestamps are corrected for `fault skew`, and never decrease within a log.
 """
 
 from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields, replace
-from typing import Any, ClassVar, NamedTuple, dataclass_transform
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cache, reduce
+from operator import or_
+from typing import Annotated, Any, ClassVar, NamedTuple
+
+import msgspec
 
 from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
 from votesync_cli.votes.faults import FaultRule
 
-TurnNumbers = tuple[int, ...]  # read from rows that begin with them
+TurnRow = Annotated[tuple[int, ...], msgspec.Meta(min_length=1)]  # number, start, end
 TYPES: dict[str, type[Event]] = {}  # by name
 
 
-@dataclass_transform(frozen_default=True)
-class _EventType(type):
-    """Creates dataclasses that are frozen for the type checker only: at run time that would make reading a third slower."""
-
-    def __new__(cls, name: str, bases: tuple[type, ...], own: dict[str, Any]) -> Any:
-        kind = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
-        slots = own.get("__annotations__", {}).keys() - {"kind"}
-        made: Any = super().__new__(cls, name, bases, {**own, "__slots__": tuple(slots), "kind": kind})
-        if kind in votelog.EVENTS:
-            TYPES[kind] = made
-        return dataclass(made)
+def _kind_of(class_name: str) -> str:
+    return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", class_name).lower()
 
 
 class Position(NamedTuple):
@@ -64,7 +59,7 @@ class TurnView(NamedTuple):
         return self.owner if self.stand_in is None else self.stand_in
 
 
-class Event(metaclass=_EventType):
+class Event(msgspec.Struct, tag_field="event", tag=_kind_of, kw_only=True, gc=False):
     """The fields that all events share.
 
     `ts` is in Unix seconds, `t` in microseconds of the machine's monotonic clock. `seq` numbers the events in a node's log,
@@ -73,12 +68,17 @@ class Event(metaclass=_EventType):
 
     kind: ClassVar[str]
     ts: float
-    t: int
     node: int
-    term: int
-    seq: int
-    before: Position
-    heard: float
+    t: int = msgspec.field(default=0, name="mono")
+    term: int = -1
+    seq: int = msgspec.field(default=0, name="_seq")  # these three are not in the log: `LogReader` sets them
+    before: Position = msgspec.field(default=Position(), name="_before")
+    heard: float = msgspec.field(default=0.0, name="_heard")
+
+    def __init_subclass__(cls) -> None:
+        cls.kind = _kind_of(cls.__name__)
+        if cls.kind in votelog.EVENTS:
+            TYPES[cls.kind] = cls
 
     @property
     def after(self) -> Position:
@@ -105,7 +105,7 @@ class Happening(Event):
 
     def to_json(self) -> dict[str, Any]:
         """The event as it was logged, with the corrected timestamp and without `mono`."""
-        own = {name: getattr(self, name) for name, _ in _FIELDS[self.kind]}
+        own = {name: getattr(self, name) for name in votelog.EVENTS[self.kind]}
         shown = {name: value.to_json() if isinstance(value, FaultRule) else value for name, value in own.items()}
         return {"event": self.kind, "node": self.node, "term": self.term, "ts": self.ts, **shown}
 
@@ -122,11 +122,11 @@ class AboutRound(Event):
 class Ballot(AboutRound):
     """The leader proposes a round."""
 
-    digest: str
     count: int
     offset: int
     size: int
     messages: Mapping[int, Gathered]
+    digest: str = ""
 
     @property
     def end(self) -> int:
@@ -138,10 +138,10 @@ class Vote(AboutRound):
     """A follower votes on the rounds `first` to `round`; `digest` is that of `round`, or empty if it votes no."""
 
     first: int
-    digest: str
-    ok: bool
-    reason: str
-    persist_us: int | None
+    digest: str = ""
+    ok: bool = False
+    reason: str = ""
+    persist_us: int | None = None
 
     @property
     def after(self) -> Position:
@@ -151,9 +151,9 @@ class Vote(AboutRound):
 class Decided(AboutRound):
     """The leader has a majority. `votes` maps nodes to microseconds after the ballot."""
 
-    digest: str
     votes: Mapping[int, int]
     quorum_us: int
+    digest: str = ""
 
 
 class Grant(AboutRound):
@@ -164,15 +164,20 @@ class Grant(AboutRound):
     turns: tuple[TurnView, ...]
     more: int
     absent: tuple[int, ...]
-    reason: str
+    reason: str = ""
 
 
 class Turn(AboutRound):
-    """A writer wrote the turns with these numbers; the file is correct up to `position`."""
+    """A writer wrote these turns; the file is correct up to `position`."""
 
     attempt: int
-    turns: TurnNumbers
+    turns: tuple[TurnRow, ...]
     position: int
+
+    @property
+    def numbers(self) -> list[int]:
+        """The numbers of the turns."""
+        return [row[0] for row in self.turns]
 
 
 class Written(AboutRound):
@@ -180,7 +185,7 @@ class Written(AboutRound):
 
     position: int
     late: Mapping[int, int]
-    took_us: int | None
+    took_us: int | None = None
 
     @property
     def after(self) -> Position:
@@ -201,16 +206,16 @@ class Timeout(AboutRound, Happening):
 class Start(Happening):
     """A node starts; its journal holds the rounds up to `last`."""
 
-    version: str | int
-    cluster: str
     nodes: int
     pid: int
     last: int
-    writer: str
-    decided: int | None
-    synced: int | None
-    recovering: bool
-    joins: bool
+    version: Any = None
+    cluster: str = ""
+    writer: str = ""
+    decided: int | None = None
+    synced: int | None = None
+    recovering: bool = False
+    joins: bool = False
 
     @property
     def members(self) -> range:
@@ -221,7 +226,7 @@ class Start(Happening):
 class Stop(Happening):
     """A node shuts down."""
 
-    reason: str
+    reason: str = ""
 
 
 class PeerUp(Happening):
@@ -234,13 +239,13 @@ class PeerDown(Happening):
     """The link to `peer` went down."""
 
     peer: int
-    reason: str
+    reason: str = ""
 
 
 class Election(Happening):
     """A node stands for election, or with `pre` only asks whether it could win."""
 
-    pre: bool
+    pre: bool = False
 
 
 class Voted(Happening):
@@ -253,7 +258,7 @@ class Leader(Happening):
     """A node was elected with these votes."""
 
     votes: tuple[int, ...]
-    took_us: int | None
+    took_us: int | None = None
 
 
 class Follow(Happening):
@@ -265,7 +270,7 @@ class Follow(Happening):
 class StepDown(Happening):
     """A leader steps down."""
 
-    reason: str
+    reason: str = ""
 
 
 class Members(Happening):
@@ -280,7 +285,7 @@ class Handover(Happening):
     """A leader asked node `to` to take over, or gave up waiting for it."""
 
     to: int
-    ok: bool
+    ok: bool = False
 
 
 class Repair(Happening):
@@ -294,8 +299,8 @@ class Repair(Happening):
 class FileError(Happening):
     """The disk of the shared file refused a call of this node; a leader tries again after `retry_us`."""
 
-    error: str
     retry_us: int
+    error: str = ""
 
 
 class FileRecovered(Happening):
@@ -317,9 +322,9 @@ class NoQuorum(Happening):
 class Refused(Happening):
     """A node rejected input on its client or peer port, for the `count`-th time."""
 
-    port: str
-    reason: str
     count: int
+    port: str = ""
+    reason: str = ""
 
 
 class Dropped(Happening):
@@ -339,50 +344,50 @@ class Thinned(Happening):
 class Fault(Happening):
     """A fault was injected into a node."""
 
-    fault: str
     detail: FaultRule
+    fault: str = ""
 
 
 class Heal(Happening):
     """A fault was healed or expired."""
 
-    fault: str
+    fault: str = ""
 
 
-HAPPENINGS = frozenset(kind for kind, made in TYPES.items() if issubclass(made, Happening))
+HAPPENINGS = frozenset(kind for kind, event_type in TYPES.items() if issubclass(event_type, Happening))
 
 
 # --- reading ---
 
 
-def _whole(value: Any) -> int:
-    if type(value) is not int:
-        raise TypeError("not a whole number")
-    return value
+# A fault's rule has a parser of its own, so these rare lines are left to `_decode_leniently`.
+_decode = msgspec.json.Decoder(reduce(or_, {*TYPES.values()} - {Fault})).decode
+_fields_of = cache(msgspec.structs.fields)
 
 
-def _by_node(value: Any) -> dict[int, int]:
-    return {int(node): _whole(us) for node, us in value.items()}
+def _decode_leniently(line: str | bytes) -> Event | None:
+    """Decode a line that does not fit its class exactly. Other people's nodes may log null for a text, or 1 for true."""
+    try:
+        row = votelog.decode(line)
+        if row is None:
+            return None
+        if row["event"] == "start":
+            _check_version(row["node"], row.get("version"))
+        for own in _fields_of(TYPES[row["event"]]):
+            value = row.get(own.encode_name)
+            if own.type is FaultRule:
+                row[own.name] = FaultRule.parse(row[own.name])
+            elif own.type is bool:
+                row[own.name] = bool(value)
+            elif not own.required and own.type is not Any and not isinstance(value, own.type):
+                row[own.encode_name] = own.default
+        return msgspec.convert(row, TYPES[row["event"]], str_keys=True)
+    except (msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError):
+        return None
 
 
-# How a field is parsed, by its type. A line without a field that has no default here is ignored.
-_READERS: dict[str, Callable[[Any], Any]] = {
-    "int": _whole,
-    "int | None": lambda value: value if type(value) is int else None,
-    "str": lambda value: value if isinstance(value, str) else "",
-    "str | int": lambda value: value,
-    "bool": bool,
-    "tuple[int, ...]": lambda value: tuple(map(_whole, value)),
-    "TurnNumbers": lambda value: tuple(_whole(row[0]) for row in value),
-    "Mapping[int, int]": _by_node,
-    "Mapping[int, Gathered]": lambda value: {int(node): Gathered(*map(_whole, row)) for node, row in value.items()},
-    "tuple[TurnView, ...]": lambda value: tuple(TurnView(*map(_whole, row)) for row in value),
-    "FaultRule": FaultRule.parse,
-}
-_FIELDS = {
-    kind: tuple((own.name, _READERS[str(own.type)]) for own in fields(made)[len(fields(Event)) :])
-    for kind, made in TYPES.items()
-}
+def _check_version(node: int, version: object) -> None:
+    check_format(f"The vote log of node {node}", version, votelog.VERSION)
 
 
 @dataclass(slots=True)
@@ -394,7 +399,7 @@ class _Log:
     place: Position = Position()  # noqa: RUF009 - a tuple
     skews: list[tuple[float, float]] = field(default_factory=list)
 
-    def right(self, event: Event) -> float:
+    def corrected_time(self, event: Event) -> float:
         """The time of the next event in Unix seconds, corrected for `fault skew`.
 
         A `heal` does not say which of several skews ended. The one that expires first is assumed.
@@ -423,28 +428,25 @@ class LogReader:
 
         Raises: EnvironmentFault where a later version wrote the log.
         """
-        row = votelog.decode(line)
-        if row is None:
-            return None
-        kind, node = row["event"], row["node"]
-        if kind == "start":
-            check_format(f"The vote log of node {node}", row.get("version"), votelog.VERSION)
+        event: Event | None
         try:
-            own = [read(row.get(name)) for name, read in _FIELDS[kind]]
-        except (AttributeError, KeyError, TypeError, ValueError):
+            event = _decode(line)
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            event = _decode_leniently(line)
+        if event is None:
             return None
-        log = self._logs.get(node) or self._logs.setdefault(node, _Log())
-        place, term, mono = log.place, row.get("term"), row.get("mono")
-        term = term if isinstance(term, int) else place.term
-        if kind == "start" and row["last"] == 0 and term < place.term and not row.get("joins"):
-            place = Position(place.cluster + 1)  # an empty journal after earlier terms
+        log = self._logs.get(event.node) or self._logs.setdefault(event.node, _Log())
+        place = log.place
+        term = event.term if event.term >= 0 else place.term
+        if type(event) is Start:
+            _check_version(event.node, event.version)
+            if event.last == 0 and term < place.term and not event.joins:
+                place = Position(place.cluster + 1)  # an empty journal after earlier terms
         if term > place.term:
             place = Position(place.cluster, term)
         log.seq += 1
-        t = mono if isinstance(mono, int) else 0
-        event = TYPES[kind](float(row["ts"]), t, node, max(0, term), log.seq, place, now, *own)
-        if log.skews or event.ts < log.ts or kind in ("start", "fault", "heal"):
-            event = replace(event, ts=log.right(event))
-        log.ts = event.ts
-        log.place = event.after
+        event.term, event.seq, event.before, event.heard = max(0, term), log.seq, place, now
+        if log.skews or event.ts < log.ts or event.kind in ("start", "fault", "heal"):
+            event.ts = log.corrected_time(event)
+        log.ts, log.place = event.ts, event.after
         return event

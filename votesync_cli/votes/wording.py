@@ -11,6 +11,8 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any, NamedTuple
 
+import msgspec
+
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
 from votesync_cli.votes.faults import merged
@@ -109,7 +111,7 @@ def _about_round(event: Event) -> str:
             return f"grants turn {event.turn}{anew}: {order}{more}{stands}"
         case events.Turn():
             anew = f" (attempt {event.attempt})" if event.attempt else ""
-            turns = f"turn{'' if len(event.turns) == 1 else 's'} {_names(event.turns)}"
+            turns = f"turn{'' if len(event.turns) == 1 else 's'} {_names(event.numbers)}"
             return f"wrote {turns} up to byte {event.position:,}{anew}"
         case events.Written():
             return f"fully written, up to byte {event.position:,}, after {duration(event.took_us)}"
@@ -215,7 +217,7 @@ def _with_partitions(items: Sequence[Happening]) -> Iterator[Happening]:
         if not isinstance(item, events.Fault) or item.fault != "cut" or not rules[item.node].groups:
             yield item
         elif item is cuts[item.node][0]:
-            yield replace(item, fault="partition", detail=rules[item.node])
+            yield msgspec.structs.replace(item, fault="partition", detail=rules[item.node])
 
 
 def sentence(folded: Folded) -> str:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from votesync_cli.insight.numbers import Spread, inversions, spread
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.reader import Run
-from votesync_cli.votes.recorded import onto_axis, session_key
+from votesync_cli.votes.recording import onto_axis, session_key
 
 
 class Client(NamedTuple):

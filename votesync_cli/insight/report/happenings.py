@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from votesync_cli.insight.timeline.diagram import STATES, Band
 from votesync_cli.votes.events import Event, Fault, Happening, Heal, PeerDown, Vote
-from votesync_cli.votes.recorded import Deed
+from votesync_cli.votes.recording import Deed
 from votesync_cli.votes.text import nodes_text
 from votesync_cli.votes.wording import faults_phrase, fold, mood, sentence
 

@@ -19,7 +19,7 @@ from votesync_cli.insight.report.story import story
 from votesync_cli.insight.timeline.diagram import Violation, whole_bands
 from votesync_cli.verify.verdict import Report
 from votesync_cli.votes.events import Leader, Start
-from votesync_cli.votes.recorded import Deed, Recorded, pauses
+from votesync_cli.votes.recording import Deed, Recording, pauses
 
 NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
 LONGEST = 8  # times the busy time that the report covers at most
@@ -32,7 +32,7 @@ class Material:
 
     title: str
     source: str
-    found: Recorded
+    found: Recording
     clients: Clients | None = None
     verdict: Report | None = None
     broken: tuple[Violation, ...] = ()
@@ -152,7 +152,7 @@ def report(material: Material) -> RunReport:
     )  # fmt: skip
 
 
-def _policy(found: Recorded) -> str:
+def _policy(found: Recording) -> str:
     """The writer policy that the nodes logged, or ""."""
     return next((event.writer for event in found.events if isinstance(event, Start)), "")
 
@@ -167,7 +167,7 @@ def _busy(seen: Votes, people: Clients | None) -> tuple[int, int] | None:
     return (min(starts), max([*starts, *ends])) if starts else None
 
 
-def _shown(found: Recorded, busy: tuple[int, int]) -> tuple[int, int]:
+def _shown(found: Recording, busy: tuple[int, int]) -> tuple[int, int]:
     """The time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
     if not found.events:
         return busy

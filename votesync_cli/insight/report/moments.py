@@ -16,7 +16,7 @@ from votesync_cli.insight.timeline.diagram import Choice, Mark, Timeline, Violat
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timing import replaced, spell_of
 from votesync_cli.votes.events import Election, Event, Leader
-from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import RoundTrace
 from votesync_cli.votes.text import duration
 from votesync_cli.votes.wording import phrase
@@ -63,7 +63,7 @@ class Moment:
         return f"round {self.first}" if self.first == self.last else f"rounds {self.first} to {self.last}"
 
 
-def moments(rounds: Sequence[Round], recorded: Recorded, broken: Iterable[Violation]) -> list[Moment]:
+def moments(rounds: Sequence[Round], recorded: Recording, broken: Iterable[Violation]) -> list[Moment]:
     """Find the moments, in the order of time."""
     ordered = sorted(rounds, key=attrgetter("start"))
     place = {found.round: number for number, found in enumerate(ordered)}
@@ -132,7 +132,7 @@ def _elections(rounds: Sequence[Round], found: Iterable[Event]) -> Iterator[tupl
 # --- pictures ---
 
 
-def drawn(found: Sequence[Moment], recorded: Recorded, broken: Iterable[Violation]) -> list[Moment]:
+def drawn(found: Sequence[Moment], recorded: Recording, broken: Iterable[Violation]) -> list[Moment]:
     """Draw the most interesting ones."""
     out, room = dict(zip(found, found, strict=True)), PICTURES
     for place, moment in enumerate(sorted(found, key=lambda moment: (moment.rank, moment.start))):
@@ -150,7 +150,7 @@ def drawn(found: Sequence[Moment], recorded: Recorded, broken: Iterable[Violatio
     return list(out.values())
 
 
-def _window(moment: Moment, recorded: Recorded, broken: Iterable[Violation]) -> Timeline:
+def _window(moment: Moment, recorded: Recording, broken: Iterable[Violation]) -> Timeline:
     """The diagram of a moment."""
     picture = timeline(recorded, Choice(moment.first, moment.last))
     spells = {spell.round: spell for spell in picture.rounds}
@@ -161,7 +161,7 @@ def _window(moment: Moment, recorded: Recorded, broken: Iterable[Violation]) -> 
     return picture
 
 
-def canvas(found: Recorded) -> Timeline:
+def canvas(found: Recording) -> Timeline:
     """An empty diagram of the run, in which `timeline.verdict.mark` locates violations."""
     spells = [spell for trace in found.traces.values() if (spell := spell_of(trace)) is not None]
     return Timeline(rounds=spells, marks=[Mark(event.t, 0, "end", 0, None, "") for event in found.events[-1:]])

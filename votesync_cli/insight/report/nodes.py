@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from votesync_cli.insight.timing import holds, spell_of
 from votesync_cli.votes.events import Election, Event, Leader, PeerDown, Start, StepDown, Stop
-from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import RoundView
 
 DIED = "the connection was lost"
@@ -80,7 +80,7 @@ class Votes:
     leaderless: int = 0  # microseconds without a leader
 
 
-def votes(found: Recorded) -> Votes:
+def votes(found: Recording) -> Votes:
     """Compute them."""
     out = Votes(nodes=[Node(node) for node in found.nodes])
     own = {row.node: row for row in out.nodes}

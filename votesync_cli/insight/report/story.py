@@ -12,7 +12,7 @@ from votesync_cli.insight.report.nodes import Votes
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
-from votesync_cli.votes.recorded import Deed
+from votesync_cli.votes.recording import Deed
 from votesync_cli.votes.text import nodes_text
 
 MOST = 5  # troubles that are told one by one

@@ -17,7 +17,7 @@ from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import Table, plural
 from votesync_cli.verify.verdict import Status, Verdict
-from votesync_cli.votes.recorded import session_key
+from votesync_cli.votes.recording import session_key
 from votesync_cli.votes.text import duration
 
 EVENTS, CLIENTS, REIGNS, MOMENTS = 200, 40, 60, 60  # rows of these tables, at most

@@ -25,7 +25,7 @@ from votesync_cli.votes.events import (
     Stop,
     Voted,
 )
-from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import Proposal, RoundTrace
 from votesync_cli.votes.wording import faults_phrase, phrase
 
@@ -167,7 +167,7 @@ class Choice(NamedTuple):
 EVERYTHING = Choice()
 
 
-def timeline(found: Recorded, choice: Choice = EVERYTHING) -> Timeline:
+def timeline(found: Recording, choice: Choice = EVERYTHING) -> Timeline:
     """Draw a diagram."""
     chosen = {index: trace for index, trace in sorted(found.traces.items()) if choice.has(index)}
     start, end = _window(found, chosen, choice)
@@ -177,18 +177,18 @@ def timeline(found: Recorded, choice: Choice = EVERYTHING) -> Timeline:
     return out
 
 
-def live_picture(found: Recorded, chosen: Mapping[int, RoundTrace], zero: int) -> Timeline:
+def live_picture(found: Recording, chosen: Mapping[int, RoundTrace], zero: int) -> Timeline:
     """Some rounds of a run that goes on, and all that happened between the rounds since `zero`."""
     return _Drawing(found, EVERYTHING, zero, max((event.t for event in found.events), default=zero)).draw(chosen)
 
 
-def whole_bands(found: Recorded) -> list[Band]:
+def whole_bands(found: Recording) -> list[Band]:
     """The bands of the whole run, with times on the axis of the run."""
     picture = timeline(found, Choice(last=0))  # no round has this number
     return [band._replace(start=band.start + picture.zero, end=band.end + picture.zero) for band in picture.bands]
 
 
-def _window(found: Recorded, chosen: Mapping[int, RoundTrace], choice: Choice) -> tuple[int, int]:
+def _window(found: Recording, chosen: Mapping[int, RoundTrace], choice: Choice) -> tuple[int, int]:
     """The time to draw; chosen rounds limit it."""
     times = [event.t for event in (*found.events[:1], *found.events[-1:])]
     if choice.clients and choice[:2] == (None, None):
@@ -206,7 +206,7 @@ def _window(found: Recorded, chosen: Mapping[int, RoundTrace], choice: Choice) -
 class _Drawing:
     """Builds a diagram of the time from `start` to `end`. Only here do times become relative to `start`."""
 
-    def __init__(self, found: Recorded, choice: Choice, start: int, end: int) -> None:
+    def __init__(self, found: Recording, choice: Choice, start: int, end: int) -> None:
         nodes, sessions = found.nodes, found.sessions if choice.clients else ()
         self._found, self._start, self._end = found, start, end
         self._lane = {name: number for number, name in enumerate([*nodes, *sessions])}

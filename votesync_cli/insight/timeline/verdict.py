@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.events import Ballot
-from votesync_cli.votes.recorded import Recorded
+from votesync_cli.votes.recording import Recording
 
 
 class Failure(NamedTuple):
@@ -80,7 +80,7 @@ def offsets_of(file: Iterable[bytes], failed: Iterable[Failure]) -> dict[int, in
     return out
 
 
-def mark(picture: Timeline, found: Recorded, failed: Iterable[Failure], offsets: Mapping[int, int]) -> None:
+def mark(picture: Timeline, found: Recording, failed: Iterable[Failure], offsets: Mapping[int, int]) -> None:
     """Add the violations to the diagram, or a note if they are outside of it."""
     starts = {event.offset: event.round for event in found.events if isinstance(event, Ballot) and event.count}
     spells = {spell.round: spell for spell in picture.rounds}
@@ -97,7 +97,7 @@ def mark(picture: Timeline, found: Recorded, failed: Iterable[Failure], offsets:
     picture.violations.sort(key=lambda violation: violation.start)
 
 
-def _rounds(failure: Failure, found: Recorded, offsets: Mapping[int, int], starts: Mapping[int, int]) -> Iterator[int]:
+def _rounds(failure: Failure, found: Recording, offsets: Mapping[int, int], starts: Mapping[int, int]) -> Iterator[int]:
     yield from (starts[offsets[line]] for line in failure.lines if offsets.get(line) in starts)
     yield from failure.rounds
     for session, seq, _ in failure.messages:
@@ -106,7 +106,7 @@ def _rounds(failure: Failure, found: Recorded, offsets: Mapping[int, int], start
             yield sent.round
 
 
-def _times(failure: Failure, found: Recorded) -> Iterator[int]:
+def _times(failure: Failure, found: Recording) -> Iterator[int]:
     """The times of the messages and votes that a counterexample quotes."""
     for session, seq, is_acked in failure.messages:
         sent = found.sent.get((session, seq))

@@ -9,9 +9,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
@@ -51,7 +53,7 @@ class Sent:
 
 
 @dataclass(slots=True)
-class Recorded:
+class Recording:
     """All evidence of a run. Events are sorted by time, and those of a node are also in the order of its log.
 
     `base` is the start of the axis in Unix microseconds, or None without vote logs. `paused` lists (start, end, node) for nodes
@@ -83,7 +85,7 @@ def session_key(session: str) -> tuple[int, int, str]:
     return (0, int(session), "") if session.isdecimal() and len(session) < 18 else (1, 0, session)
 
 
-def recorded(logs: Iterable[Iterable[str | bytes]], histories: Iterable[Iterable[bytes]] = ()) -> Recorded:
+def read_recording(logs: Iterable[Iterable[str | bytes]], histories: Iterable[Iterable[bytes]] = ()) -> Recording:
     """Read vote logs, in which the lines of each node are in order, and client histories.
 
     Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
@@ -95,9 +97,9 @@ def recorded(logs: Iterable[Iterable[str | bytes]], histories: Iterable[Iterable
     return out
 
 
-def from_events(events: Sequence[Event], base: int | None = None) -> Recorded:
-    """What `recorded` makes of the vote logs alone; those of each node have to be in order. `base`: see `Recorded`."""
-    out = Recorded()
+def from_events(events: Sequence[Event], base: int | None = None) -> Recording:
+    """What `read_recording` makes of the vote logs alone; those of each node have to be in order. `base`: see `Recording`."""
+    out = Recording()
     if events:
         out.base = _base(events) if base is None else base
         newest = max(event.before.cluster for event in events)
@@ -118,7 +120,7 @@ def _base(events: Sequence[Event]) -> int:
     return bases[len(bases) // 2]
 
 
-def _aligned(events: Sequence[Event], base: int, out: Recorded) -> list[Event]:
+def _aligned(events: Sequence[Event], base: int, out: Recording) -> list[Event]:
     """Place the events on the axis, keeping each node's events in order."""
     shares: dict[int, bool] = {}  # whether the running process of a node shares the axis' clock
     latest: dict[int, int] = {}
@@ -134,7 +136,7 @@ def _aligned(events: Sequence[Event], base: int, out: Recorded) -> list[Event]:
     return sorted(aligned, key=attrgetter("t"))
 
 
-def _read_history(lines: Iterable[bytes], out: Recorded) -> None:
+def _read_history(lines: Iterable[bytes], out: Recording) -> None:
     """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
     shift = 0
     for event in _rows(lines):
