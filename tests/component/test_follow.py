@@ -18,9 +18,10 @@ from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import story
 from tests.unit.votelog_maker import LogMaker
 from tests.waiting import LIMIT
-from votesync_cli.commands.follow import LastRounds, Reader, Show, follow, read_all
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.runs.following import LogThread
+from votesync_cli.views.follow import LastRounds, Show, follow, read_all
 from votesync_cli.views.terminal import reader_is_gone
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -134,7 +135,7 @@ def test_an_endless_stream_of_lines_does_not_block_the_output() -> None:
         while True:
             yield from made(1)
 
-    reader = Reader(lines(), Sampler())
+    reader = LogThread(lines(), Sampler())
     reader.start()
     began = time.monotonic()
     got = sum(1 for _ in reader.lines(0.1))
@@ -155,7 +156,7 @@ import json, sys, threading
 from tests.component.test_follow import made
 from votesync_cli import verbs
 from votesync_cli.common import Common
-from votesync_cli.commands.follow import JsonOutput, LastRounds, Show, follow
+from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from tests.waiting import LIMIT

@@ -11,11 +11,11 @@ import pytest
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_follow import Kept, made, show_to
 from tests.waiting import LIMIT
-from votesync_cli.commands.follow import follow
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.project.compose_file import ComposeProject, parse, render
 from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.views.follow import follow
 from votesync_cli.votes.sampling import Sampler
 
 

@@ -17,9 +17,9 @@ import pytest
 from tests.component.local_projects import node, project, service
 from tests.component.memory_engine import MemoryEngine
 from votesync_cli.actions.draft import drafted
+from votesync_cli.actions.faults import record_fault
 from votesync_cli.actions.start import as_it_ran
 from votesync_cli.chaos.inject import FaultDone, heal
-from votesync_cli.commands import fault, verify
 from votesync_cli.commands.down import stop_all
 from votesync_cli.common import Common
 from votesync_cli.engines.base import LogLine, Sieve
@@ -30,6 +30,7 @@ from votesync_cli.flags import ClusterOptions
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import gather, recorder, store
+from votesync_cli.runs.case import Case
 from votesync_cli.runs.gather import Budget
 from votesync_cli.runs.recorder import Beginning
 from votesync_cli.verify.check import check
@@ -136,8 +137,8 @@ def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_diffe
         path.write_text(text)
     run = recorder.keep(Engine(), made, end=True)
     assert [name for name in files(run) if name.startswith("copies/")] == ["copies/node_2.txt"] * differs
-    size, evidence = verify.recorded(run.path, verify.Named())
-    verdict = check(run.path / "output.txt", evidence, size).verdicts[-1]
+    case = Case.recorded(run.path)
+    verdict = check(case.file, case.evidence(), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
     found = verdict.counterexample.what if verdict.counterexample is not None else ""
     assert found == ("the copy of node 2 differs from the others at byte 10" if differs else "")
@@ -158,7 +159,7 @@ def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: P
 def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: Engine) -> None:
     opened = recorder.opened(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
     for done in (FaultDone("cut 0 -> 1", (0,), {}), heal(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
-        fault.note(lab, done)
+        record_fault(lab, done)
     noted = [json.loads(line)["what"] for line in (opened.path / "faults.jsonl").read_text().splitlines()]
     assert noted == ["cut 0 -> 1"]
 

@@ -9,17 +9,19 @@ import pytest
 from verify_maker import file_of, good_rounds, write_histories
 
 from tests.component.local_projects import node, project
-from votesync_cli.commands import verify
-from votesync_cli.common import Common
+from tests.component.memory_engine import MemoryEngine
+from tests.waiting import LIMIT
 from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.runs.case import Case
 from votesync_cli.verify.check import check
 
-ROUNDS = good_rounds(4, sessions=2)
+MORE = good_rounds(6, sessions=2)
+ROUNDS = MORE[:4]
 
 
 @pytest.fixture
 def copies(tmp_path: Path) -> ComposeProject:
-    """Two copies. The first one was the furthest when `verify` chose it, and now lacks a round that clients were answered."""
+    """Two copies. The first one lacks a round that clients were answered."""
     made = project(tmp_path, *[node(tmp_path, each, FILE="copies", SHARED_DIR=f"/shared/node_{each}") for each in range(2)])
     for path, has in zip(made.outputs.values(), (3, 4), strict=True):
         path.parent.mkdir(parents=True)
@@ -30,20 +32,52 @@ def copies(tmp_path: Path) -> ComposeProject:
     return made
 
 
-def verdict_of(made: ComposeProject, file: Path) -> dict[str, str]:
-    size, evidence = verify.current(Common(file=made.file, engine="local"), made, file, verify.Named())
-    return {verdict.rule: str(verdict.status) for verdict in check(file, evidence, size).verdicts}
+def verdicts(case):
+    return {verdict.rule: str(verdict.status) for verdict in check(case.file, case.evidence(), case.size).verdicts}
 
 
-def test_a_copy_that_falls_behind_meanwhile_is_given_time_to_catch_up(copies: ComposeProject) -> None:
-    file = copies.outputs[0]
-    late = threading.Timer(0.1, file.write_bytes, [file_of(ROUNDS)])
-    late.start()
-    assert verdict_of(copies, file)["no-loss"] == "PASS"
-    late.join()
-    assert verdict_of(copies, file)["no-loss"] == "PASS"
+def write(project, node, rounds):
+    """A node writes its copy up to these rounds, and the clients get their answers."""
+    project.outputs[node].write_bytes(file_of(rounds))
+    write_histories(project.shared_dir / "history", rounds)
 
 
-def test_a_copy_that_stays_behind_has_lost_nothing(copies: ComposeProject, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(verify, "PATIENCE", 0.1)
-    assert verdict_of(copies, copies.outputs[0])["no-loss"] != "FAIL"
+def test_the_copy_is_chosen_after_the_histories_are_measured(copies):
+    """Otherwise, the furthest copy may have fallen behind what was acknowledged."""
+    engine, steps = MemoryEngine(), iter([(0, 5), (1, 6)])
+
+    def fetch(_):
+        node, rounds = next(steps)
+        write(copies, node, MORE[:rounds])
+        return ()
+
+    engine.fetch = fetch
+    case = Case.live(copies, engine)
+    assert (case.file, case.size) == (copies.outputs[0], len(file_of(MORE[:5])))
+    assert verdicts(case)["no-loss"] == "PASS"
+
+
+def test_what_is_acknowledged_after_the_file_was_measured_is_not_lost(copies):
+    case = Case.live(copies, None)
+    write(copies, 1, MORE)
+    assert (case.size, verdicts(case)["no-loss"]) == (len(file_of(ROUNDS)), "PASS")
+
+
+def test_what_was_acknowledged_before_and_is_in_no_copy_is_lost(copies):
+    write_histories(copies.shared_dir / "history", MORE)
+    assert verdicts(Case.live(copies, None))["no-loss"] == "FAIL"
+
+
+def test_a_copy_that_stays_behind_has_lost_nothing(copies):
+    assert verdicts(Case.live(copies, None, file=copies.outputs[0]))["no-loss"] != "FAIL"
+
+
+def test_a_round_that_is_being_written_is_waited_for(copies):
+    whole = file_of(ROUNDS)
+    with copies.outputs[1].open("wb", buffering=0) as stream:
+        stream.write(whole[:-20])
+        late = threading.Timer(0.1, stream.write, [whole[-20:]])
+        late.start()
+        case = Case.live(copies, None, patience=LIMIT)
+        late.join()
+    assert case.size == len(whole)

@@ -9,10 +9,10 @@ import pytest
 
 from tests.unit.votelog_maker import EPOCH
 from tests.unit.votes_reading import formed, happening, read
-from votesync_cli.commands.follow import LastRounds
 from votesync_cli.commands.tail import _events, _last
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import point_in_time
+from votesync_cli.views.follow import LastRounds
 from votesync_cli.views.tail import TailOutput
 from votesync_cli.views.terminal import console
 from votesync_cli.votes.events import Happening

@@ -18,7 +18,7 @@ from votesync_cli.insight.timeline.axis import Axis
 from votesync_cli.insight.timeline.diagram import EVERYTHING, STALE, Choice, Timeline, Violation, timeline
 from votesync_cli.insight.timeline.shiviz import shiviz
 from votesync_cli.insight.timeline.svg import svg
-from votesync_cli.insight.timeline.verdict import failures, mark, offsets_of, read_verdict
+from votesync_cli.insight.timeline.verdict import mark, read_verdict
 from votesync_cli.views.terminal import WHOLE
 from votesync_cli.views.timeline import lines, spoken
 
@@ -159,8 +159,8 @@ def verdict(line: int) -> list[str]:
 @pytest.mark.parametrize(("line", "index"), [(1, 2), (2, 2), (7, 2), (8, 3), (13, 4), (18, 6)])
 def test_a_violation_is_marked_at_the_round_of_its_line(line: int, index: int) -> None:
     maker = story()
-    picture, failed = drawn(maker), failures(read_verdict(verdict(line)))
-    mark(picture, maker.recording(), failed, offsets_of(maker.lines(), failed))
+    picture, failed = drawn(maker), read_verdict(verdict(line))
+    mark(picture, maker.recording(), failed, maker.lines())
     (violation,) = picture.violations
     spell = next(spell for spell in picture.rounds if spell.round == index)
     assert (violation.round, violation.start, violation.end) == (index, spell.start, spell.end)
@@ -175,14 +175,14 @@ def test_a_violation_in_a_vote_log_or_a_history_is_marked_there() -> None:
         {"rule": "no-loss", "status": "FAIL", "counterexample": {"what": "lost", "places": [place]}},
         {"rule": "one-writer", "status": "FAIL", "counterexample": {"what": "two", "places": [], "votes": [{"round": 4}]}},
     ]
-    mark(picture, maker.recording(), failures(rows), {})
+    mark(picture, maker.recording(), rows, ())
     assert [(violation.rule, violation.round) for violation in picture.violations] == [("no-loss", 3), ("one-writer", 4)]
 
 
 def test_a_violation_without_a_place_becomes_a_note() -> None:
     maker = story()
     picture = drawn(maker)
-    mark(picture, maker.recording(), failures([{"rule": "complete", "status": "FAIL", "detail": "open"}]), {})
+    mark(picture, maker.recording(), [{"rule": "complete", "status": "FAIL", "detail": "open"}], ())
     assert not picture.violations
     assert "complete" in picture.notes[0]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import json
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -134,15 +134,11 @@ def count(load: Load, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Cou
     return Counts(hit, acked, len(sent), elections, stalls, starts)
 
 
-def vote_events(engine: Engine, project: ComposeProject, since: float) -> list[tuple[Event, str]]:
+def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]:
     """The nodes' events since a moment (Unix seconds), each with its line. Their times are corrected for skewed clocks."""
     reader = LogReader()
-    found: list[tuple[Event, str]] = []
-    for node in project.nodes:
-        lines = engine.logs(project, [node.name], follow=False, since=None)  # a clock that is slow must not hide a line
-        read = ((reader.read(line.line), line.line) for line in lines)
-        found += [(event, line) for event, line in read if event is not None and event.ts >= since]
-    return found
+    events = ((reader.read(line), line) for line in lines)
+    return [(event, line.decode()) for event, line in events if event is not None and event.ts >= since]
 
 
 def entries(outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:

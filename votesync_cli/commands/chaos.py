@@ -22,7 +22,6 @@ from votesync_cli.chaos.inject import PATIENCE, takes_faults
 from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, schedule, without_roles
 from votesync_cli.chaos.results import ChaosResult, doubts_of, time_line
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.commands.verify import Named, verify
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.engines.context import compose_file, open_engine, open_project, read_project
@@ -34,6 +33,8 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Part, plural
 from votesync_cli.runs import recorder
+from votesync_cli.runs.case import Case
+from votesync_cli.verify.check import check
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
@@ -89,9 +90,7 @@ def chaos(
         steps = draw(seed, for_, len(project.nodes), len(project.clients), chosen)
         if not any("role" in (node.status or {}) for node in ask_nodes(engine, project, PATIENCE)):
             steps = without_roles(steps)
-        result = _run(common, engine, project, steps, seed, for_, drain)
-    _keep(project, result)
-    return result
+        return _run(engine, project, steps, seed, for_, drain)
 
 
 def _kinds(text: str | None) -> tuple[str, ...]:
@@ -129,13 +128,7 @@ def refuse_half(project: ComposeProject, found: Sequence[Observed]) -> None:
 
 
 def _run(
-    common: Common,
-    engine: Engine,
-    project: ComposeProject,
-    steps: Sequence[PlannedFault],
-    seed: int,
-    seconds: float,
-    patience: float,
+    engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], seed: int, seconds: float, patience: float
 ) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
     record = _record(project, steps, seed)
@@ -148,8 +141,9 @@ def _run(
     say("All faults are healed. Waiting for the nodes to write everything.")
     undrained = judge.drain(engine, project, load, patience)
     say("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
-    report, logs = verify(common, Named()), judge.vote_events(engine, project, since)
-    assert isinstance(report, Report), "only --self-test returns anything else"
+    case = Case.live(project, engine, patience=PATIENCE)
+    report = _verified(case)
+    logs = judge.vote_events(case.logs.by_node(), since)
     wrong = [*run.ended_alone.values(), *(() if run.not_started else undrained)]
     wrong += [report.sentence] if report.exit_code == 1 else []
     events = [event for event, _ in logs]
@@ -164,7 +158,16 @@ def _run(
     stuck = [f"{name} could not be restarted: {why}" for name, why in run.not_started.items()]
     unchecked = judge.unchecked(report) if project.links is None else []  # such nodes need not tell of their votes
     doubts = (*stuck, *doubts_of(outcomes, counts, len(project.clients), unchecked))
-    return ChaosResult(seed, seconds, outcomes, counts, tuple(wrong), doubts, report.page, timeline, record)
+    result = ChaosResult(seed, seconds, outcomes, counts, tuple(wrong), doubts, report.page, timeline, record)
+    _keep(case, result)
+    return result
+
+
+def _verified(case: Case) -> Report:
+    case.require_file()
+    report = check(case.file, case.evidence(keep_logs=True), case.size)
+    case.save_verdict("verify", report.to_json())
+    return report
 
 
 def _record(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
@@ -176,11 +179,11 @@ def _record(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -
     return record
 
 
-def _keep(project: ComposeProject, result: ChaosResult) -> None:
+def _keep(case: Case, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
     project_files.write_file(result.record / "verdict.txt", _text(result.page))
     _write(result.record / "verdict.jsonl", list(result.to_json()))
-    recorder.note_verdict(project, "chaos", list(result.to_json()))
+    case.save_verdict("chaos", result.to_json())
 
 
 def _text(page: Sequence[Part]) -> str:

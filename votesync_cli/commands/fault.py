@@ -13,15 +13,14 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
+from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.fault_words import KINDS
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
 from votesync_cli.flags import duration
-from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer
-from votesync_cli.runs import recorder
 from votesync_cli.verbs import Verbs
 
 fault = Verbs(
@@ -182,21 +181,9 @@ def heal(common: Common, kinds: KindsArgument = None) -> FaultDone:
       votesync fault heal
       votesync fault heal skew delay
     """
-    with open_project(common) as (engine, project):
-        return note(project, inject.heal(engine, project, kinds or []))
+    return heal_faults(common, kinds or ())
 
 
 def inject_fault(common: Common, kind: str, words: Sequence[str] | None, how: How) -> FaultDone:
-    """Inject a fault of any kind.
-
-    Raises: UsageError, CommandFailed where the cluster allows no faults or a node refuses.
-    """
-    with open_project(common) as (engine, project):
-        return note(project, inject.start(engine, project, [kind, *(words or ())], how.seconds, how.seed))
-
-
-def note(project: ComposeProject, done: FaultDone) -> FaultDone:
-    """Record the fault or repair in the run."""
-    if done.applied and done.changed:
-        recorder.note_deed(project, "fault", done.text)
-    return done
+    """Inject a fault of any kind."""
+    return start_fault(common, [kind, *(words or ())], how.seconds, how.seed)

@@ -2,41 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from votesync_cli.commands.verify import Named, current, recorded
+from votesync_cli.actions.pages import save_page
 from votesync_cli.common import Common
-from votesync_cli.engines.context import compose_file, name_of, read_project
 from votesync_cli.errors import Inconclusive
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.report.clients import Clients, OrderReader, Overtaking, clients
+from votesync_cli.insight.report.clients import Clients, OrderReader, clients
 from votesync_cli.insight.report.markdown import markdown as as_markdown
-from votesync_cli.insight.report.model import Material, RunReport
+from votesync_cli.insight.report.model import Material
 from votesync_cli.insight.report.model import report as reported
 from votesync_cli.insight.report.moments import canvas
 from votesync_cli.insight.report.page import html as as_html
 from votesync_cli.insight.report.plots import plots
 from votesync_cli.insight.report.tables import headline
-from votesync_cli.insight.timeline.diagram import Violation
-from votesync_cli.insight.timeline.verdict import failures, mark, offsets_of
-from votesync_cli.progress import say
+from votesync_cli.insight.timeline.verdict import mark
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.result import Answer
 from votesync_cli.runs import store
-from votesync_cli.runs.sources import Sources, gather, meant, run_of, sources
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import Histories, read_histories
-from votesync_cli.verify.reader import Run, read
-from votesync_cli.verify.verdict import Report
-from votesync_cli.votes.recording import Deed, Recording, deeds_of
+from votesync_cli.runs.case import PATIENCE, Case, Overrides
+from votesync_cli.runs.locate import case_to_show
+from votesync_cli.verify.check import check
+from votesync_cli.votes.recording import Recording
 
-NAME = "report.html"
 MISSING = {  # notes for the sections that lack evidence
     "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
     "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
@@ -66,110 +60,57 @@ def report(
       votesync report
       votesync report --run latest    the last recorded run
     """
-    directory = meant(common, run, votes)
-    chosen = sources(common, directory, votes, history)
-    if chosen.output is not None:  # readers of the report have other directories
-        chosen = replace(chosen, output=project_files.from_here(chosen.output))
-    model = reported(_material(common, directory, chosen, Named(history, votes)))
+    with case_to_show(common, run, Overrides(history, votes), PATIENCE) as case:
+        model = reported(_material(case))
     if html is None and markdown is None and not common.json:
-        html = (directory if directory is not None and (run is None or not run.is_file()) else Path()) / NAME
+        is_archive = run is not None and run.is_file()
+        html = (Path() if case.directory is None or is_archive else case.directory) / store.REPORT
     if html is not None:
-        _write(html, _page(model))
+        template, style = (template_file(name).read_text(encoding="utf-8") for name in ("report.html.j2", "report.css"))
+        save_page(html, [as_html(model, template, style, plots(model))])
     if markdown is not None:
-        _write(markdown, as_markdown(model))
-    return Answer(
-        (" ".join(model.story), *headline(model)[1:]), list(model.to_json())
-    )  # exit code 0: the report was written; the verdict is for `verify`
+        save_page(markdown, [as_markdown(model)])
+    # The exit code says that the report was written, whatever the verdict is.
+    return Answer((" ".join(model.story), *headline(model)[1:]), list(model.to_json()))
 
 
-# --- the evidence ---
-
-
-def _material(common: Common, directory: Path | None, chosen: Sources, named: Named) -> Material:
-    """Read everything. `directory` is that of a recorded run, None for the cluster.
-
-    Raises: Inconclusive where there is nothing at all, OSError.
-    """
-    known, output = run_of(common, directory), chosen.output
-    title = directory.resolve().name if directory is not None else name_of(common)
-    size, evidence = _evidence(common, directory, chosen, named)
-    histories, found = evidence.histories, gather(common, replace(chosen, histories=()))
-    if not found.events and histories is None and output is None:
+def _material(case: Case) -> Material:
+    """Read the evidence and check the file. Raises: Inconclusive if there is nothing at all, OSError."""
+    evidence = replace(case.evidence(keep_logs=True), notes=())  # the report has notes of its own
+    histories, found = evidence.histories, case.recording(clients=False)
+    has = {"file": case.file.is_file(), "histories": histories is not None, "votes": bool(found.events)}
+    if not any(has.values()):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             "Start a cluster with `votesync up`, or name a recorded run with --run.",
         )
     people = clients(histories, found.base) if histories is not None else None
-    verdict = check(output, evidence, size) if output is not None else None
-    order = _order(output, size, histories, people) if output is not None and size else None
-    broken, deeds = _broken(found, verdict, output), _deeds(directory or (known.path if known is not None else None))
-    by = "" if order is None else "the file" if histories is None else "the histories"
-    notes = tuple(_notes(known, found, people, is_recorded=directory is not None))
-    lacks = {"file": output is None, "histories": histories is None, "votes": not found.events}
-    missing = {name: MISSING[name] for name, is_lacking in lacks.items() if is_lacking}
-    return Material(title, str(output or title), found, people, verdict, broken, order, by, missing, notes, tuple(deeds))
-
-
-def _evidence(common: Common, directory: Path | None, chosen: Sources, named: Named) -> tuple[int, Evidence]:
-    """The part of the file to check, and the evidence, as in `verify`. Raises: OSError."""
-    if chosen.output is None:
-        return 0, Evidence(read_histories(chosen.histories) if chosen.histories else None)
-    if directory is not None:
-        size, evidence = recorded(directory, named)
-    else:
-        project = read_project(common) if compose_file(common).exists() else None
-        size, evidence = current(common, project, chosen.output, named)
-    return size, replace(evidence, notes=())  # the report has notes of its own
-
-
-def _order(output: Path, size: int, histories: Histories | None, people: Clients | None) -> Overtaking:
-    """Overtaken messages. This is a separate pass over the file because the checker does not look for them."""
-    reader = OrderReader(histories, people.sends if people is not None else {})
-    with output.open("rb", buffering=0) as stream:
-        for piece in read(stream, size):
-            if isinstance(piece, Run):
-                reader.feed(piece)
-    return reader.result()
-
-
-def _broken(found: Recording, verdict: Report | None, output: Path | None) -> tuple[Violation, ...]:
-    """The violations with the rounds in which they lie."""
-    failed = failures(row.to_json() for row in verdict.failed) if verdict is not None else []
-    if not failed or output is None:
-        return ()
-    with output.open("rb") as stream:
-        offsets = offsets_of(stream, failed)
+    order = OrderReader(histories, people.sends if people is not None else {})
+    file = project_files.from_here(case.file)  # readers of the report have other directories
+    verdict = check(file, evidence, case.size, observers=[order.feed]) if has["file"] else None
     picture = canvas(found)
-    mark(picture, found, failed, offsets)
-    return tuple(picture.violations)
+    mark(picture, found, verdict.to_json() if verdict else (), case.lines())
+    return Material(
+        title=case.title,
+        source=str(file) if has["file"] else case.title,
+        recording=found,
+        clients=people,
+        verdict=verdict,
+        broken=tuple(picture.violations),
+        order=order.result() if case.size else None,
+        order_by="" if not case.size else "the file" if histories is None else "the histories",
+        missing={name: note for name, note in MISSING.items() if not has[name]},
+        notes=tuple(_notes(case, found, people)),
+        deeds=tuple(case.deeds()),
+    )
 
 
-def _deeds(run: Path | None) -> list[Deed]:
-    """Manual faults and repairs, if they were recorded."""
-    path = run / store.DEEDS if run is not None else None
-    return deeds_of(path.read_bytes().splitlines()) if path is not None and path.is_file() else []
-
-
-def _notes(known: store.Run | None, found: Recording, people: Clients | None, *, is_recorded: bool) -> Iterator[str]:
-    if known is not None and (earlier := store.before(known)):
-        names = " and ".join(run.name for run in earlier)
+def _notes(case: Case, found: Recording, people: Clients | None) -> Iterator[str]:
+    if names := " and ".join(run.name for run in case.earlier):
         yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."
-    if known is not None and is_recorded:
-        yield from (f"Not recorded: {what}." for what in known.missing)
+    if case.directory is not None:
+        yield from case.notes
     if found.by_wall:
         yield f"{found.by_wall:,} events are placed by wall-clock time, since another machine logged them."
     if people is not None and people.by_wall:
         yield f"{people.by_wall:,} messages are placed by wall-clock time, since their client ran on another machine."
-
-
-# --- where it goes ---
-
-
-def _page(model: RunReport) -> Iterable[str]:
-    template, style = (template_file(name).read_text(encoding="utf-8") for name in ("report.html.j2", "report.css"))
-    return [as_html(model, template, style, plots(model))]
-
-
-def _write(path: Path, parts: Iterable[str]) -> None:
-    project_files.write_file(path, "".join(parts))
-    say(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -18,8 +18,8 @@ from votesync_cli.progress import say
 from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.gather import Budget
+from votesync_cli.runs.locate import as_directory, runs_of
 from votesync_cli.runs.results import Listed, details, listing, pruned, size_text
-from votesync_cli.runs.sources import place_of
 from votesync_cli.verbs import Verbs
 
 runs = Verbs(
@@ -43,7 +43,7 @@ RunArgument = Annotated[
 @runs.verb("list")
 def list_runs(common: Common) -> Answer:
     """List the recorded runs."""
-    place = place_of(common)
+    place = runs_of(common)
     newest = store.latest(place)
     return listing(str(place), [Listed.of(run, newest) for run in store.listed(place)])
 
@@ -56,7 +56,7 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
       votesync runs show
       votesync runs show 2026-01-31
     """
-    place = place_of(common)
+    place = runs_of(common)
     found = _chosen(place, run)
     files = tuple((name, status.st_size) for name, status in store.files_of(found.path) if not name.startswith("."))
     settings = _rows(found.path / store.SETTINGS)
@@ -111,7 +111,7 @@ def pack(
     from votesync_cli.runs.pack import archive_name
     from votesync_cli.runs.pack import pack as packed
 
-    place = place_of(common)
+    place = runs_of(common)
     found = _chosen(place, run)
     if found.state == "open" and found.path.parent == place:
         say(f"Run {found.name} is in progress. Recording its current state.")
@@ -144,7 +144,7 @@ def prune(
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = age_of(older_than) if older_than is not None else None
-    place = place_of(common)
+    place = runs_of(common)
     known = len(store.listed(place))
     chosen = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
@@ -157,15 +157,10 @@ def _chosen(place: Path, word: str) -> store.Run:
 
     Raises: UsageError, EnvironmentFault.
     """
-    given = Path(word)
-    if given.is_file():
-        from votesync_cli.runs.pack import unpacked
-
-        given = unpacked(given)
-    if not given.is_dir():
+    directory = as_directory(Path(word))
+    if directory is None:
         return store.find(word, place)
-    store.check_readable(given)
-    run = store.read(given.resolve())
+    run = store.read(directory.resolve())
     if run is None:
         raise UsageError(f"{word} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
     return run

@@ -15,23 +15,24 @@ import typer
 
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
-from votesync_cli.commands.follow import JsonOutput, LastRounds, Output, Show, read_all
-from votesync_cli.commands.follow import follow as follow_on
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
-from votesync_cli.engines.context import last_lines, open_project
+from votesync_cli.engines.context import last_lines, open_engine
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import RunOption, point_in_time
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.runs import store
-from votesync_cli.runs.sources import layout, meant, nodes_of, vote_logs
+from votesync_cli.runs.case import Case
+from votesync_cli.runs.following import start_of_last_rounds
+from votesync_cli.runs.locate import run_or_project
+from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, read_all
+from votesync_cli.views.follow import follow as follow_on
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
-from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from votesync_cli.votes.wording import fold, sentence
 
@@ -81,11 +82,11 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    kept, events = meant(common, run), _events(event or ())
-    if kept is not None:
-        return _replay(common, kept, node or (), events, since, _last(last, follow=False))
+    project, events = run_or_project(common, run), _events(event or ())
+    if isinstance(project, Path):
+        return _replay(common, Case.recorded(project), node or (), events, since, _last(last, follow=False))
     keep = _last(last, follow=follow)
-    with open_project(common) as (engine, project):
+    with open_engine(common, project) as engine:
         about = frozenset(project.find_node(name).id for name in node or ())
         chosen = Selection(about, events, point_in_time(since, time.time()) if since else None)
         return _live(common, engine, project, chosen, keep, follow=follow)
@@ -100,10 +101,8 @@ def _live(common: Common, engine: Engine, project: ComposeProject, chosen: Selec
     stream = VoteStream(ids)
     show = Show(stream, chosen, _output(common, ids, chosen), _past(keep, chosen))
     since = chosen.since or 0.0
-    if keep is not None and not chosen.nodes and (not chosen.events or ROUND in chosen.events):  # after hours, logs are long
-        since = max(
-            since, begin_of_last(_reach(keep), lambda n: [last_lines(engine, project, name, n) for name in names]) or 0.0
-        )
+    if keep is not None and not chosen.nodes and (not chosen.events or ROUND in chosen.events):
+        since = max(since, start_of_last_rounds(engine, project, _reach(keep)))
     lines = engine.logs(project, project.vote_loggers, follow=follow, since=since or None)
     if not follow:
         return read_all(lines, show, lambda last: _written_by_now(engine, project, last))
@@ -158,23 +157,19 @@ def _reach(keep: int) -> int:
 
 
 def _replay(
-    common: Common, run: Path, names: Sequence[str], events: frozenset[str], since: str | None, keep: int | None
+    common: Common, case: Case, names: Sequence[str], events: frozenset[str], since: str | None, keep: int | None
 ) -> int:
     """The votes of a recorded run; `since` counts back from its end.
 
     Raises: Inconclusive where there is no vote log, UsageError.
     """
-    from votesync_cli.engines.local import logs as local_logs
-
-    logs = vote_logs(layout(run))
-    nodes = nodes_of(logs)
+    nodes = case.logs.node_ids()
     if not nodes:
-        raise Inconclusive(f"Run {run.name} has no vote logs.", "See what it has: votesync runs show")
-    found = store.read(run)
-    end = found.kept.timestamp() if found is not None and found.kept is not None else time.time()
+        raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
+    end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
     chosen = Selection(frozenset(_node_of(name, nodes) for name in names), events, point_in_time(since, end) if since else None)
     show = Show(VoteStream(nodes), chosen, _output(common, nodes, chosen), _past(keep, chosen))
-    return read_all(local_logs.read({path.stem: path for path in logs}, chosen.since, None), show)
+    return read_all(case.logs.by_time(chosen.since), show)
 
 
 def _node_of(text: str, nodes: Sequence[int]) -> int:

@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from votesync_cli.actions.pages import diagram_of, run_page, save_page, votes_to_draw
 from votesync_cli.common import Common
-from votesync_cli.engines.context import name_of
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.timeline.diagram import EVERYTHING, Choice, Timeline
-from votesync_cli.insight.timeline.diagram import timeline as drawn
-from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_data
+from votesync_cli.insight.timeline.diagram import Choice, Timeline
 from votesync_cli.insight.timeline.shiviz import shiviz as as_shiviz
 from votesync_cli.insight.timeline.svg import svg as as_svg
-from votesync_cli.insight.timeline.verdict import Failure, failures, mark, offsets_of, read_verdict
+from votesync_cli.insight.timeline.verdict import read_verdict
 from votesync_cli.progress import say
-from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import template_file
-from votesync_cli.runs import store
-from votesync_cli.runs.sources import Sources, gather, meant, need_votes, note_pauses, run_of, sources
-from votesync_cli.votes.blocks import rounds_in
-from votesync_cli.votes.events import Ballot
+from votesync_cli.runs.case import Overrides
+from votesync_cli.runs.locate import case_to_show
 from votesync_cli.votes.recording import Recording
 
 MANY = 300  # rounds above which one flat picture is hard to read
@@ -62,63 +55,28 @@ def timeline(
       votesync timeline -n 5               the last five rounds
       votesync timeline --html run.html    a page to zoom and filter
     """
-    run = meant(common, run, votes)
-    chosen = sources(common, run, votes, history)
-    found = gather(common, chosen)
-    need_votes(found)
-    note_pauses(found, run_of(common, run) if votes is None else None)
-    judged = _verdict(verdict) if verdict is not None else kept_verdict(run)
+    with case_to_show(common, run, Overrides(history, votes)) as case:
+        found = votes_to_draw(case)
+    rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
     choice = _choice(found, rounds, last, clients=clients)
     if rounds is not None and not any(map(choice.has, found.traces)):
         raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _spoken_of(found))
-    picture = judged_picture(found, chosen, judged, choice)
-    title = run.name if run is not None else name_of(common)
+    picture = diagram_of(case, found, rows, choice)
     if svg is None and html is None and shiviz is None:
         return _shown(picture, common)
     if html is not None:
-        _write(html, [page(picture, found, chosen.output, title, judged)])
+        save_page(html, [run_page(case, found, rows, picture)])
     if shiviz is not None:
-        _write(shiviz, as_shiviz(picture))
+        save_page(shiviz, as_shiviz(picture))
     if svg is not None:
-        _write_svg(svg, picture, title)
+        _write_svg(svg, picture, case.title)
     return 0
 
 
-def judged_picture(
-    found: Recording, chosen: Sources, judged: Sequence[Mapping[str, Any]], choice: Choice = EVERYTHING
-) -> Timeline:
-    """The run as a diagram. The rules that it breaks, as `verify` has `judged`, are marked where it breaks them."""
-    failed = failures(judged)
-    picture = drawn(found, choice)
-    mark(picture, found, failed, _offsets(chosen, failed))
-    return picture
-
-
-def page(picture: Timeline, found: Recording, output: Path | None, title: str, judged: Sequence[Mapping[str, Any]] = ()) -> str:
-    """A run as one interactive page, with the messages in the shared file and the verdict on it.
-
-    Raises: OSError.
-    """
-    starts = {event.offset: event.round for event in found.events if isinstance(event, Ballot) and event.count}
-    lines = {}
-    if output is not None:
-        with output.open("rb") as stream:
-            lines = {starts[block.start]: entries(block) for block in rounds_in(stream) if block.start in starts}
-    return assembled(page_parts(), run_data(picture, title, judged, lines))[0]
-
-
 def _write_svg(path: Path, picture: Timeline, title: str) -> None:
-    _write(path, as_svg(picture, f"votesync: {title}"))
+    save_page(path, as_svg(picture, f"votesync: {title}"))
     if len(picture.rounds) > MANY:
         say(f"The SVG has {len(picture.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which suits many.")
-
-
-def page_parts() -> dict[str, str]:
-    """The texts that a page is made of, by name."""
-    return {name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PARTS}
-
-
-# --- the request ---
 
 
 def _choice(found: Recording, rounds: str | None, last: int | None, *, clients: bool) -> Choice:
@@ -155,27 +113,6 @@ def _verdict(path: Path) -> list[dict[str, Any]]:
         return read_verdict(path.read_text(encoding="utf-8").splitlines())
     except ValueError:
         raise UsageError(f"{path} is not a verdict.", "To create one: votesync verify --json > verdict.jsonl") from None
-
-
-def kept_verdict(run: Path | None) -> list[dict[str, Any]]:
-    """What `verify` said of this run; empty if it never did."""
-    rows = store.verdict_of(run).get("verify") if run is not None else None
-    return rows if isinstance(rows, list) else []
-
-
-def _offsets(chosen: Sources, failed: list[Failure]) -> dict[int, int]:
-    if chosen.output is None or not any(failure.lines for failure in failed):
-        return {}
-    with chosen.output.open("rb") as stream:
-        return offsets_of(stream, failed)
-
-
-# --- the output ---
-
-
-def _write(path: Path, parts: Iterable[str]) -> None:
-    project_files.write_file(path, "".join(parts))
-    say(f"Wrote {path} ({path.stat().st_size:,} bytes).")
 
 
 def _shown(picture: Timeline, common: Common) -> Timeline | int:

@@ -11,25 +11,26 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli.commands import explain, fault, nodes
-from votesync_cli.commands.follow import NICE, Reader
+from votesync_cli.actions.faults import heal_faults, start_fault
+from votesync_cli.actions.services import act_on
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.clients import why_quiet
-from votesync_cli.engines.context import last_lines, open_project
+from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.errors import VotesyncError
 from votesync_cli.flags import TimeoutOption
+from votesync_cli.insight.lookup import explain_round
 from votesync_cli.insight.snapshot import Board, Meter, WhoResult, board
 from votesync_cli.insight.timeline.diagram import Choice, Timeline
 from votesync_cli.insight.timeline.diagram import timeline as drawn
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Result, Table
-from votesync_cli.runs.sources import note_pauses, run_of, sources
+from votesync_cli.runs.case import Case
+from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
 from votesync_cli.votes.events import AboutRound, LogReader
-from votesync_cli.votes.recording import Recording, read_recording
 from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import VoteStream
 from votesync_cli.votes.text import clock
 from votesync_cli.votes.wording import phrase
@@ -87,7 +88,7 @@ def who(common: Common, timeout: TimeoutOption = 2.0) -> WhoResult:
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """The cluster as the app sees it. Every action runs the verb of that name."""
+    """The cluster as the app sees it. Every action does what the verb of that name does."""
 
     common: Common
     engine: Engine
@@ -106,31 +107,24 @@ class Live:
         words = [str(node) for node in chosen]
         match verb:
             case "cut":
-                return [fault.cut(self.common, "<->".join(words), fault.How())]
+                return [start_fault(self.common, ["cut", "<->".join(words)])]
             case "partition":
-                return [fault.partition(self.common, [",".join(words)], fault.How())]
+                return [start_fault(self.common, ["partition", ",".join(words)])]
             case "heal":
-                return [fault.heal(self.common)]
+                return [heal_faults(self.common)]
             case "more":
-                return nodes.start(self.common, ["clients"])
-        on_nodes: Callable[[Common, list[str]], Iterable[Result]] = getattr(nodes, verb)
-        return on_nodes(self.common, words)
+                return act_on(self.common, "start", ["clients"])
+        return act_on(self.common, verb, words)
 
     def explain(self, view: RoundView) -> Result:
         """Like `votesync explain r7`."""
-        chosen = sources(self.common, None, None, None)
-        return explain.of_round(f"r{view.round}", view.round, self._since(view.ts - MARGIN), chosen)
+        case = Case.live(self.project, self.engine)
+        return explain_round(f"r{view.round}", view.round, case.recording(clients=False, since=view.ts - MARGIN), case.lines())
 
     def timeline(self, first: RoundView) -> Timeline:
         """Like `votesync timeline --rounds 7..`."""
-        return drawn(self._since(first.ts - MARGIN), Choice(first.round))
-
-    def _since(self, moment: float) -> Recording:
-        """The evidence since `moment`; reading whole logs takes long after a few hours."""
-        lines = self.engine.logs(self.project, self.project.vote_loggers, follow=False, since=moment)
-        found = read_recording([[line.line for line in lines]])
-        note_pauses(found, run_of(self.common, None))
-        return found
+        case = Case.live(self.project, self.engine)
+        return drawn(case.recording(clients=False, since=first.ts - MARGIN), Choice(first.round))
 
     def log(self, node: int) -> Result:
         """The last lines of a node's log, in words."""
@@ -164,26 +158,14 @@ def _boards(
     sampler: Sampler,
     is_over: Callable[[], bool] = lambda: False,
 ) -> Iterator[Board]:
-    """The cluster every `interval` seconds: when the logs have ended, nodes may be started again."""
-    names = project.vote_loggers
+    """The cluster every `interval` seconds."""
     stream = VoteStream(node.id for node in project.nodes)
-    reader: Reader | None = None
-    busy = begin_of_last(BACKLOG, lambda count: [last_lines(engine, project, name, count) for name in names])
-    since = max(time.time() - PAST, busy or 0.0)
+    logs = LogFollower(engine, project, sampler, max(time.time() - PAST, start_of_last_rounds(engine, project, BACKLOG)))
     while not is_over():
         began = time.monotonic()
-        if reader is None:
-            reader = Reader(engine.logs(project, names, follow=True, since=since, sieve=sampler.sieve), sampler)
-            reader.start()
         while (left := began + interval - time.monotonic()) > 0 and not is_over():
-            if reader is None:
-                time.sleep(min(left, STEP))
-                continue
-            try:
-                for line in reader.lines(min(left, STEP)):
-                    stream.read(line.line, time.monotonic())
-            except EOFError:
-                reader, since = None, time.time()
+            for line in logs.lines(min(left, STEP)):
+                stream.read(line, time.monotonic())
             meter.take(stream.take(time.monotonic()), sampler.every)
             sampler.look(time.monotonic())
         nodes = ask_nodes(engine, project, max(2.0, interval))

@@ -100,17 +100,6 @@ def is_elsewhere(common: Common, project: ComposeProject) -> bool:
     return (common.engine or choice.noted_engine(project)) in choice.ELSEWHERE
 
 
-def bring_files(common: Common, project: ComposeProject) -> list[str]:
-    """Let this machine have the services' files, if they are on others; returns why some could not be fetched."""
-    if not is_elsewhere(common, project):
-        return []
-    try:
-        with open_engine(common, project) as engine:
-            return list(engine.fetch(project))
-    except VotesyncError as error:
-        return [f"The files on other hosts were not fetched: {error.message}"]
-
-
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
     """The nodes that are running.
 

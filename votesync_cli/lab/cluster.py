@@ -35,7 +35,7 @@ from votesync_cli.commands.send import send
 from votesync_cli.commands.status import status
 from votesync_cli.commands.tail import tail
 from votesync_cli.commands.up import up
-from votesync_cli.commands.verify import Named, verify
+from votesync_cli.commands.verify import verify
 from votesync_cli.common import Common
 from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
@@ -240,7 +240,7 @@ class Cluster:
 
     def verify(self) -> Report:
         """Check the shared file against all evidence."""
-        report: Report = self._call(verify, Named())
+        report: Report = self._call(verify)
         return report
 
     # --- the verbs ---

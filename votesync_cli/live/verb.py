@@ -16,15 +16,14 @@ from typing import Annotated, Any
 
 import typer
 
-from votesync_cli.commands.timeline import judged_picture, kept_verdict, page, page_parts
+from votesync_cli.actions.pages import diagram_of, page_with, run_page, votes_to_draw
 from votesync_cli.commands.up import up
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import compose_file, name_of, open_engine, read_project, running_nodes
+from votesync_cli.engines.context import compose_file, open_engine, read_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
 from votesync_cli.insight.timeline.diagram import ARROWS
-from votesync_cli.insight.timeline.page import assembled
 from votesync_cli.live import command, orders
 from votesync_cli.live.chronicle import Chronicle
 from votesync_cli.live.guard import Guard
@@ -36,7 +35,7 @@ from votesync_cli.live.watch import Proof, Votes
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import from_here
-from votesync_cli.runs.sources import gather, need_votes, note_pauses, resolved, run_of, sources
+from votesync_cli.runs.locate import case_to_show
 
 PORT = 8765
 TRIED = 20  # ports, if others use the first ones
@@ -70,7 +69,7 @@ def live(
     own = f"http://127.0.0.1:{number}/"
     with bound, contextlib.ExitStack() as after:
         if run is not None:
-            text = run_page(common, run)
+            text = _recorded_page(common, run)
             pages = Pages(guard, None, None, lambda: text, {})
         else:
             pages = after.enter_context(_running(common, guard, network.invitation(guests, number)))
@@ -80,15 +79,10 @@ def live(
     return 0
 
 
-def run_page(common: Common, run: Path) -> str:
-    """The page of a recorded run. Raises: VotesyncError."""
-    place = resolved(common, run)
-    chosen = sources(common, run, None, None)
-    found = gather(common, chosen)
-    need_votes(found)
-    note_pauses(found, run_of(common, place))
-    judged, title = kept_verdict(place), place.name if place is not None else name_of(common)
-    return page(judged_picture(found, chosen, judged), found, chosen.output, title, judged)
+def _recorded_page(common: Common, run: Path) -> str:
+    with case_to_show(common, run) as case:
+        recording, verdict = votes_to_draw(case), case.saved_verdict()
+    return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
 
 
 def _announce(common: Common, own: str, guests: str, *, opened: bool) -> None:
@@ -164,4 +158,4 @@ def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
         "rounds": list(chronicle.rows), "between": chronicle.between, "violations": hub.violations, "proof": hub.proof,
         "live": {"lessons": offered(), "engine": engine.name, "isForeign": project.links is not None},
     }  # fmt: skip
-    return assembled(page_parts(), data)[0]
+    return page_with(data)

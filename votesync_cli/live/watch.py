@@ -12,19 +12,18 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
-from votesync_cli.commands.follow import NICE, Reader
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
 from votesync_cli.live import command
 from votesync_cli.live.chronicle import Chronicle, News
 from votesync_cli.live.text import SharedText
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import recorder, store
+from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
-from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.sampling import Sampler
 
 STEP = 0.25  # seconds between two looks at what the logs say
 PAST = 200  # rounds of the past that the page begins with
@@ -47,25 +46,13 @@ class Votes(threading.Thread):
         """Logs end where all nodes are down, and begin again with the next one."""
         if sys.platform == "linux":  # where this applies to the calling thread only
             platform.let_others_go_first(NICE)
-        names, sampler, reader = self._project.vote_loggers, Sampler(above=2 * SHOWN, shown=SHOWN), LogReader()
-        since = begin_of_last(PAST, lambda many: [last_lines(self._engine, self._project, name, many) for name in names])
+        sampler, reader = Sampler(above=2 * SHOWN, shown=SHOWN), LogReader()
+        logs = LogFollower(self._engine, self._project, sampler, start_of_last_rounds(self._engine, self._project, PAST))
         while not self.is_over.is_set():
-            lines = Reader(self._engine.logs(self._project, names, follow=True, since=since, sieve=sampler.sieve), sampler)
-            lines.start()
-            self._read(lines, reader, sampler)
-            since = time.time()
-            self.is_over.wait(STEP)
-
-    def _read(self, lines: Reader, reader: LogReader, sampler: Sampler) -> None:
-        """Until the logs end."""
-        ended = False
-        while not ended and not self.is_over.is_set():
-            try:
-                for line in lines.lines(STEP):
-                    if (event := reader.read(line.line, time.monotonic())) is not None:
+            with contextlib.suppress(VotesyncError):  # the engine may be back for the next attempt
+                for line in logs.lines(STEP):
+                    if (event := reader.read(line, time.monotonic())) is not None:
                         self._chronicle.hear(event)
-            except (EOFError, VotesyncError):
-                ended = True
             sampler.look(time.monotonic())
             self._read_deeds()
             if self._project.links is not None:

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -21,6 +22,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.runs import store
+from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
 from votesync_cli.verify.rules_journal import JOURNAL_DIR
 
@@ -88,17 +90,16 @@ class Counter:
 def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: Budget) -> Run:
     """Copy all evidence below `stage`; returns the run with what there is to say about it.
 
-    The sizes of the histories are noted first and that of output.txt next, since messages that are acknowledged later need not
-    be in that part of the file. The file itself is copied last, so that it contains everything that the journals do.
+    output.txt is measured first and copied last, so that it contains everything that the journals do.
 
     Raises: VotesyncError where the engine does not say which services there are, OSError.
     """
-    engine.fetch(project)
     shared = project.shared_dir if project.services else None  # unknown without a compose file
-    histories = {path.name: path.stat().st_size for path in (shared / project_files.HISTORY).glob("*.jsonl")} if shared else {}
-    output = project.output if shared else None
-    size = output.stat().st_size if output is not None and output.is_file() else 0
-    budget.missing += engine.fetch(project)  # again, for what is said of it in histories and journals
+    fetch = partial(engine.fetch, project)
+    output, size, histories, problems = (
+        measure_extent(project, shared / project_files.HISTORY, fetch) if shared else (None, 0, dict[Path, int](), fetch())
+    )
+    budget.missing += problems
     reserved = size if size <= budget.bytes else 0
     budget.bytes -= reserved
     if shared:
@@ -115,7 +116,7 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     return replace(
         run,
         nodes=max(run.nodes, sum(one.role == "node" for one in services)),  # the cluster may have grown since it was opened
-        histories=histories,
+        histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.blocks if is_copied else None,
         rounds=count.rounds if is_copied else None,

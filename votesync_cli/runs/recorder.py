@@ -175,20 +175,6 @@ def evidence_before(project: ComposeProject, *, running: bool) -> list[store.Run
 # --- adding to a run ---
 
 
-def note_verdict(project: ComposeProject, by: str, rows: Sequence[dict[str, Any]]) -> None:
-    """Add what `verify` or `chaos` said to the open run, if there is one."""
-    run = current(project)
-    if run is not None:
-        attempt("the verdict is not recorded", lambda: store.note_verdict(run, by, list(rows), store.now()))
-
-
-def note_verdict_of(path: Path, by: str, rows: Sequence[dict[str, Any]]) -> None:
-    """Add it to a recorded run; anything else, such as an unpacked archive, is left alone."""
-    run = store.read(path)
-    if run is not None and path.parent.name == store.RUNS:
-        attempt("the verdict is not recorded", lambda: store.note_verdict(run, by, list(rows), store.now()))
-
-
 def note_chaos(project: ComposeProject, record: Path) -> None:
     """Add a record of chaos to the open run."""
     run = current(project)

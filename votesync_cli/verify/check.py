@@ -48,10 +48,15 @@ class Evidence:
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
 
 
-def check(path: Path, evidence: Evidence, size: int | None = None, progress: Progress | None = None) -> Report:
-    """Check one file, or its first `size` bytes.
+def check(
+    path: Path,
+    evidence: Evidence,
+    size: int | None = None,
+    progress: Progress | None = None,
+    observers: Sequence[Callable[[Run], None]] = (),
+) -> Report:
+    """Check one file, or its first `size` bytes. `observers` get its blocks in the same pass.
 
-    While a cluster writes: take the moment and the size first, then gather the evidence, then check that much.
     Raises: OSError where the file cannot be read.
     """
     started = time.monotonic()
@@ -68,7 +73,7 @@ def check(path: Path, evidence: Evidence, size: int | None = None, progress: Pro
         judges.append(JournalJudge(path, evidence.journals, owners))
     if evidence.copies:
         judges.append(CopiesJudge(evidence.copies, evidence.copy_sizes))
-    end = _pass(path, judges, size, progress)
+    end = _pass(path, judges, observers, size, progress)
     complete.is_growing = path.stat().st_size > end.size
     results = {judged.rule: judged for judge in judges for judged in judge.finish(end)}
     return Report(
@@ -83,8 +88,10 @@ def check(path: Path, evidence: Evidence, size: int | None = None, progress: Pro
     )
 
 
-def _pass(path: Path, judges: Sequence[Judge], size: int | None, progress: Progress | None) -> End:
-    feeds: list[Callable[[Run], None]] = [judge.feed for judge in judges]
+def _pass(
+    path: Path, judges: Sequence[Judge], observers: Sequence[Callable[[Run], None]], size: int | None, progress: Progress | None
+) -> End:
+    feeds = [*(judge.feed for judge in judges), *observers]
     end = End(0, 0, 0)
     with path.open("rb", buffering=0) as stream:
         for piece in read(stream, size, progress):

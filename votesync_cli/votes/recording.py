@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
-from votesync_cli.votes.events import Event, LogReader, Start
+from votesync_cli.votes.events import Ballot, Event, LogReader, Start
 from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
 
 SAME_CLOCK = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
@@ -78,6 +78,11 @@ class Recording:
     def sessions(self) -> tuple[str, ...]:
         """All sessions, numeric names first."""
         return tuple(sorted({session for session, _ in self.sent}, key=session_key))
+
+    @property
+    def rounds_by_offset(self) -> dict[int, int]:
+        """The numbers of the rounds, by where they begin in the file."""
+        return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
 
 
 def session_key(session: str) -> tuple[int, int, str]:

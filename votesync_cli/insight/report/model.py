@@ -32,7 +32,7 @@ class Material:
 
     title: str
     source: str
-    found: Recording
+    recording: Recording
     clients: Clients | None = None
     verdict: Report | None = None
     broken: tuple[Violation, ...] = ()
@@ -120,7 +120,7 @@ def _plain(value: object) -> Any:
 
 def report(material: Material) -> RunReport:
     """Compose the report."""
-    found = material.found
+    found = material.recording
     seen = votes(found)
     busy = _busy(seen, material.clients) or (found.events[0].t if found.events else 0,) * 2
     zero, end = _shown(found, busy)

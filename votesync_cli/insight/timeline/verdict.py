@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
 from votesync_cli.votes.blocks import rounds_in
-from votesync_cli.votes.events import Ballot
 from votesync_cli.votes.recording import Recording
 
 
@@ -69,20 +68,22 @@ def _event(text: str) -> Mapping[str, Any]:
     return event if isinstance(event, dict) else {}
 
 
-def offsets_of(file: Iterable[bytes], failed: Iterable[Failure]) -> dict[int, int]:
+def _offsets_of(file: Iterable[bytes], failed: Iterable[Failure]) -> dict[int, int]:
     """Map the quoted lines of the file to the offsets at which their rounds begin."""
     lines = {line for failure in failed for line in failure.lines}
     out: dict[int, int] = {}
-    for found in rounds_in(file):
+    for found in rounds_in(file if lines else ()):
         out |= {line: found.start for line in lines if found.first <= line <= (found.last or line)}
         if len(out) == len(lines):
             break
     return out
 
 
-def mark(picture: Timeline, found: Recording, failed: Iterable[Failure], offsets: Mapping[int, int]) -> None:
-    """Add the violations to the diagram, or a note if they are outside of it."""
-    starts = {event.offset: event.round for event in found.events if isinstance(event, Ballot) and event.count}
+def mark(picture: Timeline, found: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
+    """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it."""
+    failed = failures(verdict)
+    offsets = _offsets_of(file, failed)
+    starts = found.rounds_by_offset
     spells = {spell.round: spell for spell in picture.rounds}
     for failure in failed:
         shown = [spells[index] for index in dict.fromkeys(_rounds(failure, found, offsets, starts)) if index in spells]

@@ -8,8 +8,9 @@ from votesync_cli.insight.numbers import evenness, spread
 from votesync_cli.insight.report.clients import OrderReader, clients
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.reader import Run, read
+from votesync_cli.runs.case import Case, Overrides
+from votesync_cli.verify.check import check
+from votesync_cli.verify.history import Histories
 
 PATIENCE = 10.0  # seconds for entries that were acknowledged to be written: some nodes answer too early
 LOOK = 0.05  # seconds between two looks
@@ -28,13 +29,12 @@ def measure(contender: Contender, nodes: int, messages: int) -> Cost:
         while _written(cluster) < load.acked and time.monotonic() < deadline:
             time.sleep(LOOK)
         sent = _sent(cluster) - before
-        histories = read_histories(sorted(cluster.history.glob("*.jsonl")))
+        case = Case.named("compare", cluster.output, Overrides(history=cluster.history))
+        evidence = case.evidence()
+        histories = evidence.histories or Histories()
         people = clients(histories, None)
         reader = OrderReader(histories, people.sends)
-        with cluster.output.open("rb", buffering=0) as stream:
-            for piece in read(stream):
-                if isinstance(piece, Run):
-                    reader.feed(piece)
+        check(case.file, evidence, observers=[reader.feed])
     order, acked = reader.result(), len(people.waits)
     even = evenness([row.mean for row in people.rows if row.mean is not None])
     each = sent / acked if order.messages >= acked else None  # nobody knows what the missing ones would have cost

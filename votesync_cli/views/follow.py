@@ -7,12 +7,9 @@ so a slow terminal or pipe never slows the cluster.
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
-import queue
 import sys
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,8 +17,8 @@ from typing import Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
-from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import say
+from votesync_cli.runs.following import NICE, LogThread
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
@@ -29,9 +26,7 @@ from votesync_cli.votes.stream import Selection, VoteStream
 REDRAW = 0.1  # seconds between two looks at what has come
 SETTLED = 0.5  # seconds without a line after which the past is over
 QUIET = 1.5  # seconds without a line after which there may be a reason for it
-MOST_LINES = 20_000  # lines read and not yet decoded
 MOST_BETWEEN = 1000  # happenings of the past that are kept
-NICE = 5
 SAY_AGAIN = 10.0  # seconds after which a sampled table says again that it is one
 
 
@@ -174,41 +169,6 @@ def _open_round(item: Item) -> int:
     return item.round if isinstance(item, RoundView) and item.state in ("open", "decided") else 0
 
 
-class Reader(threading.Thread):
-    """Reads the engine's lines into a queue; None in it is the end, an error the reason for it."""
-
-    def __init__(self, lines: Iterator[LogLine], sampler: Sampler) -> None:
-        super().__init__(name="tail", daemon=True)
-        self._lines = lines
-        self._sampler = sampler
-        self.queue: queue.Queue[LogLine | VotesyncError | None] = queue.Queue(MOST_LINES)
-
-    def run(self) -> None:
-        """Read until the end; waits while the queue is full."""
-        try:
-            for line in self._lines:
-                if self._sampler.wants(line.line):
-                    self.queue.put(line)
-            self.queue.put(None)
-        except VotesyncError as error:
-            self.queue.put(error)
-
-    def lines(self, wait: float) -> Iterator[LogLine]:
-        """What comes within `wait` seconds.
-
-        Raises: EOFError at the end, VotesyncError where reading failed.
-        """
-        until = time.monotonic() + wait
-        with contextlib.suppress(queue.Empty):
-            while (left := until - time.monotonic()) > 0:
-                item = self.queue.get(timeout=left)
-                if item is None:
-                    raise EOFError
-                if isinstance(item, VotesyncError):
-                    raise item
-                yield item
-
-
 def follow(
     lines: Iterator[LogLine], show: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
 ) -> int:
@@ -216,7 +176,7 @@ def follow(
     from votesync_cli.views.terminal import reader_is_gone
 
     platform.let_others_go_first(NICE)  # the nodes, where they are on this machine
-    reader = Reader(lines, sampler)
+    reader = LogThread(lines, sampler)
     reader.start()
     heard = said = time.monotonic()
     silence = Silence(why_quiet)

@@ -1,0 +1,224 @@
+"""A `Case` is all the evidence of one run. Every verb that looks at a run gets one, and asks nobody else.
+
+`Case.live`, `Case.recorded` and `Case.named` find the evidence. `evidence` reads it for the checker, `recording` for display.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.polling import POLL
+from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.progress import say
+from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.project_files import HISTORY, from_here
+from votesync_cli.project.services import OUTPUT
+from votesync_cli.runs import recorder, store
+from votesync_cli.runs.extent import files_in, measure_extent, size_of
+from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
+from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.rules_journal import JOURNAL_DIR, journal_dirs
+from votesync_cli.verify.vote_evidence import VoteBook, load_votes
+from votesync_cli.votes.recording import Deed, Recording, deeds_of, pauses, read_recording
+
+PATIENCE = 2.0  # seconds for a round to be written to its end, and for the leader to log it: longer than an election
+
+
+class Overrides(NamedTuple):
+    """Evidence that was named on the command line. It takes the place of the run's own."""
+
+    history: Path | None = None
+    votes: Path | None = None
+    journals: Path | None = None
+
+
+NO_OVERRIDES = Overrides()
+
+
+@dataclass(slots=True)
+class Case:
+    """Where the evidence of a run is. Any of it may be missing, even the file. Reading it may raise OSError."""
+
+    title: str
+    file: Path
+    size: int  # how much of the file the other evidence covers
+    histories: Sequence[Path]
+    history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
+    overrides: Overrides
+    logs: LogFiles | ClusterLogs
+    journals: Sequence[Path]  # the nodes' data directories
+    earlier: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
+    copies: Mapping[int, Path] = field(default_factory=dict)
+    copy_sizes: Mapping[int, int] = field(default_factory=dict)
+    run: store.Run | None = None
+    directory: Path | None = None  # of a recorded run
+    is_live: bool = False
+    notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
+    problems: list[str] = field(default_factory=list)  # what the engine could not deliver
+
+    # --- finding the evidence ---
+
+    @classmethod
+    def named(cls, title: str, file: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
+        """Any file, with the histories next to it and the evidence that was named."""
+        sizes = {path: size_of(path) for path in files_in(overrides.history or file.parent / HISTORY, "*.jsonl")}
+        logs = LogFiles.at(overrides.votes) if overrides.votes else LogFiles()
+        journals = journal_dirs(overrides.journals) if overrides.journals else []
+        return cls(title, file, size_of(file), list(sizes), sizes, overrides, logs, journals)
+
+    @classmethod
+    def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
+        """A recorded run, or a directory that somebody put together in the same way."""
+        shared = directory / "shared_data" if (directory / "shared_data").is_dir() else directory
+        votes = directory / store.VOTES if (directory / store.VOTES).is_dir() else directory
+        case = cls.named(directory.resolve().name, shared / OUTPUT, overrides)
+        case.directory, case.run, case.history_sizes = directory, store.read(directory), None
+        if not overrides.votes:
+            case.logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
+            case.earlier = store.before(case.run) if case.run else ()
+        if not overrides.journals and (directory / store.JOURNALS).is_dir():
+            case.journals = journal_dirs(directory / store.JOURNALS)
+        if run := case.run:
+            case.size = case.size if run.size is None else min(case.size, run.size)
+            if run.histories and not overrides.history:
+                case.history_sizes = {shared / HISTORY / name: size for name, size in run.histories.items()}
+            case.copies = {
+                node: own if (own := store.copy_path(directory, node)).exists() else case.file for node in run.copies
+            }
+            case.copy_sizes = run.copies
+            case.notes = [f"Not recorded: {what}." for what in run.missing]
+        return case
+
+    @classmethod
+    def live(
+        cls,
+        project: ComposeProject,
+        engine: Engine | None,
+        overrides: Overrides = NO_OVERRIDES,
+        file: Path | None = None,
+        patience: float = 0.0,
+    ) -> Case:
+        """A project as it is now; without an engine, only its files. For `file` and `patience`, see `measure_extent`."""
+        history = overrides.history or project.shared_dir / HISTORY
+        extent = measure_extent(project, history, lambda: _fetch(engine, project), file, patience)
+        case = cls.named(project.name, file or from_here(extent.file), overrides._replace(history=history))
+        case.size, case.history_sizes, case.problems = extent.size, extent.histories, list(extent.problems)
+        case.overrides, case.run, case.is_live = overrides, recorder.current(project), True
+        case.copies = project.outputs if project.has_copies else {}
+        data = [node.data_dir for node in project.nodes if node.data_dir is not None]
+        if not overrides.journals and any(os.path.exists(path / JOURNAL_DIR) for path in data):
+            case.journals = data
+        if engine is not None and not overrides.votes:
+            case._find_cluster_logs(project, engine)
+        return case
+
+    def _find_cluster_logs(self, project: ComposeProject, engine: Engine) -> None:
+        try:
+            self.logs = ClusterLogs(engine, project)
+        except VotesyncError as error:
+            self.problems.append(f"No vote logs: {error.message}")
+            return
+        exists = bool(self.logs.nodes)
+        self.earlier = recorder.evidence_before(project, running=exists)
+        if names := ", ".join(run.name for run in self.earlier):
+            self.notes.append(f"Vote logs of earlier rounds: run {names}." if exists else f"Vote logs: recorded run {names}.")
+        elif not exists and (last := store.latest(store.place(project.state_dir))) is not None:
+            place = os.path.relpath(last.path / store.VOTES)
+            self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {place}")
+
+    # --- for the checker ---
+
+    def require_file(self) -> None:
+        """Make sure that the file exists. Raises: Inconclusive for a run that has none, OSError for any other file."""
+        if self.directory is not None and not self.file.exists():
+            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", "See what it has: votesync runs show")
+        if self.is_live and not self.file.exists():
+            raise Inconclusive(f"There is no {self.file} yet.", "It appears with the first message: votesync send hello")
+        self.file.stat()
+
+    def evidence(self, *, keep_logs: bool = False) -> Evidence:
+        """Read what the file is checked against. `keep_logs`: they will be read again, and must not have changed by then."""
+        notes = [*self.problems, *self.notes]
+        try:
+            votes = self._vote_book(notes, keep_logs)
+        except VotesyncError as error:
+            if self.directory is not None:
+                raise
+            votes = VoteBook()
+            notes.append(f"No vote logs: {error.message}")
+        histories = read_histories(self.histories, self.history_sizes) if self.histories else None
+        return Evidence(histories, votes if votes.events else None, self.journals, tuple(notes), self.copies, self.copy_sizes)
+
+    def _vote_book(self, notes: list[str], keep_logs: bool) -> VoteBook:
+        """A leader logs a round after it is written, so the logs of a running cluster get a moment to catch up."""
+        cluster = self.logs if isinstance(self.logs, ClusterLogs) else None
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            if cluster and keep_logs:
+                cluster.take_snapshot()
+            book = load_votes(chain(self._earlier_lines(), self.logs.by_node()))
+            if cluster and cluster.has_links and not book.events:
+                notes.append("These nodes print no vote-log events (docs/VOTELOG.md), so their votes cannot be checked.")
+                return book
+            if not (cluster and cluster.is_growing) or book.position >= self.size or time.monotonic() > deadline:
+                return book
+            time.sleep(POLL)
+
+    def _earlier_lines(self) -> Iterable[bytes]:
+        return LogFiles.at(*(run.path / store.VOTES for run in self.earlier)).by_node()
+
+    def save_verdict(self, by: str, rows: Iterable[dict[str, Any]]) -> None:
+        """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""
+        run = self.run
+        if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
+            recorder.attempt("the verdict is not recorded", lambda: store.note_verdict(run, by, list(rows), store.now()))
+
+    # --- for display ---
+
+    def recording(self, *, clients: bool = True, earlier: bool = False, since: float | None = None) -> Recording:
+        """The votes on one time axis: with the histories of the `clients`, with `earlier` runs, or only `since` a Unix time."""
+        for problem in self.problems:
+            say(problem)
+        logs = [self._earlier_lines() if earlier else (), self._vote_lines(since)]
+        recording = read_recording(logs, map(lines_of, self.histories if clients else ()))
+        if not self.overrides.votes:  # other logs may be those of another run
+            recording.paused = pauses(self.deeds(), recording.base, recording.events[-1].t if recording.events else 0)
+        return recording
+
+    def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
+        try:
+            if since is None and not self.logs.has_links:
+                yield from self.logs.by_node()
+            else:
+                yield from (line.line for line in self.logs.by_time(since))
+        except VotesyncError as error:
+            say(f"No vote logs: {error.message}")
+
+    def lines(self) -> Iterator[bytes]:
+        """The lines of the file, if there is one."""
+        return lines_of(self.file) if self.file.is_file() else iter(())
+
+    def deeds(self) -> list[Deed]:
+        """What people did to the nodes."""
+        place = self.run.path if self.run else self.directory
+        return deeds_of(lines_of(*files_in(place / store.DEEDS))) if place else []
+
+    def saved_verdict(self) -> list[dict[str, Any]]:
+        """The rows of the last `verify` of a recorded run; none if it was never verified."""
+        rows = store.verdict_of(self.directory).get("verify") if self.directory else None
+        return rows if isinstance(rows, list) else []
+
+
+def _fetch(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
+    try:
+        return engine.fetch(project) if engine is not None else ()
+    except VotesyncError as error:
+        return [f"The files on other hosts were not fetched: {error.message}"]

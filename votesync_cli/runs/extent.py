@@ -1,0 +1,71 @@
+"""Decides how much of a growing file its evidence covers.
+
+The order matters while a cluster writes: histories first, then the file, then the rest. A message that was acknowledged before
+the file is measured must be in it. And whatever is in the file by then was sent, voted on and granted earlier, so it is in the
+histories, vote logs and journals that are read afterwards.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.engines.polling import POLL
+from votesync_cli.project.compose_file import ComposeProject
+
+
+class Extent(NamedTuple):
+    """The first `size` bytes of `file`, and the sizes of the `histories` right before. `problems`: what was not fetched."""
+
+    file: Path
+    size: int
+    histories: Mapping[Path, int]
+    problems: Sequence[str]
+
+
+def measure_extent(
+    project: ComposeProject, history: Path, fetch: Callable[[], Sequence[str]], file: Path | None = None, patience: float = 0.0
+) -> Extent:
+    """Measure a project's `file`, by default its furthest copy. `fetch` brings the files of other hosts to this one.
+
+    Waits up to `patience` seconds for the end of a round that is being written. Raises: OSError.
+    """
+    fetch()
+    histories = {path: size_of(path) for path in files_in(history, "*.jsonl")}
+    furthest = project.output
+    least = size_of(furthest)
+    size = _whole_rounds(file or furthest, patience)
+    if size < least:  # a copy that is behind need not have anything that was acknowledged
+        histories = dict.fromkeys(histories, 0)
+    return Extent(file or furthest, size, histories, fetch())
+
+
+def size_of(file: Path) -> int:
+    """The size of a file; 0 if there is none."""
+    return file.stat().st_size if file.is_file() else 0
+
+
+def files_in(place: Path, *patterns: str) -> list[Path]:
+    """The matching files of a directory, or the file itself; none if there is no such place."""
+    if place.is_dir():
+        return sorted(path for pattern in patterns for path in place.glob(pattern))
+    return [place] if place.exists() else []
+
+
+def _whole_rounds(file: Path, patience: float) -> int:
+    size, end = size_of(file), b"\n" + SEPARATOR
+    if not size or not patience:
+        return size
+    deadline = time.monotonic() + patience
+    with file.open("rb") as stream:
+        start = stream.seek(max(0, size - len(end)))
+        tail = stream.read()
+        while (index := tail.find(end)) < 0:
+            if time.monotonic() > deadline:
+                return size
+            time.sleep(POLL / 10)
+            tail += stream.read()
+    return start + index + len(end)

@@ -1,0 +1,87 @@
+"""Follows the vote logs of a running cluster without slowing it down, for `tail`, `top` and `live`."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import threading
+import time
+from collections.abc import Iterator
+
+from votesync_cli.engines.base import Engine, LogLine
+from votesync_cli.engines.context import last_lines
+from votesync_cli.errors import VotesyncError
+from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.votes.sampling import Sampler, begin_of_last
+
+MOST_LINES = 20_000  # lines read and not yet decoded
+NICE = 5  # by how much a viewer lowers its priority
+REOPEN = 1.0  # seconds after which logs that have ended are opened again
+
+
+def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
+    """When the last rounds began, in Unix seconds; 0 if there are no others. After hours, whole logs take long to read."""
+    return begin_of_last(rounds, lambda count: [last_lines(engine, project, node.name, count) for node in project.nodes]) or 0.0
+
+
+class LogThread(threading.Thread):
+    """Reads the engine's lines into a queue; None in it is the end, an error the reason for it."""
+
+    def __init__(self, lines: Iterator[LogLine], sampler: Sampler) -> None:
+        super().__init__(name="tail", daemon=True)
+        self._lines = lines
+        self._sampler = sampler
+        self.queue: queue.Queue[LogLine | VotesyncError | None] = queue.Queue(MOST_LINES)
+
+    def run(self) -> None:
+        """Read until the end; waits while the queue is full."""
+        try:
+            for line in self._lines:
+                if self._sampler.wants(line.line):
+                    self.queue.put(line)
+            self.queue.put(None)
+        except VotesyncError as error:
+            self.queue.put(error)
+
+    def lines(self, wait: float) -> Iterator[LogLine]:
+        """What comes within `wait` seconds.
+
+        Raises: EOFError at the end, VotesyncError where reading failed.
+        """
+        until = time.monotonic() + wait
+        with contextlib.suppress(queue.Empty):
+            while (left := until - time.monotonic()) > 0:
+                item = self.queue.get(timeout=left)
+                if item is None:
+                    raise EOFError
+                if isinstance(item, VotesyncError):
+                    raise item
+                yield item
+
+
+class LogFollower:
+    """The logs from `since` (Unix seconds) on. They end when all nodes are down, and go on when one is started."""
+
+    def __init__(self, engine: Engine, project: ComposeProject, sampler: Sampler, since: float) -> None:
+        self._engine, self._project, self._sampler, self._since = engine, project, sampler, since
+        self._thread: LogThread | None = None
+        self._reopen_at = 0.0
+
+    def lines(self, wait: float) -> Iterator[str]:
+        """What comes within `wait` seconds. Raises: VotesyncError, after which it may be called again."""
+        project, sampler = self._project, self._sampler
+        if time.monotonic() < self._reopen_at:
+            time.sleep(wait)
+            return
+        try:
+            if self._thread is None:
+                logs = self._engine.logs(
+                    project, project.vote_loggers, follow=True, since=self._since or None, sieve=sampler.sieve
+                )
+                self._thread = LogThread(logs, sampler)
+                self._thread.start()
+            yield from (line.line for line in self._thread.lines(wait))
+        except (EOFError, VotesyncError) as error:
+            self._thread, self._since, self._reopen_at = None, time.time(), time.monotonic() + REOPEN
+            if isinstance(error, VotesyncError):
+                raise
