@@ -19,7 +19,7 @@ from votesync_cli.live.chronicle import GIVEN_UP, SETTLED, Chronicle
 from votesync_cli.live.chronicle import MOST_ROUNDS as MOST_ROWS
 from votesync_cli.live.guard import MOST_TEXT, PAUSE, PER_SECOND, Guard
 from votesync_cli.live.text import SharedText
-from votesync_cli.live.verb import run_page
+from votesync_cli.live.verb import recorded_page
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
 
@@ -95,7 +95,7 @@ def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_m
     shown = {"what": "its time is less", "places": [{"line": 13, "text": "Container 3 "}], "votes": []}
     rows = [{"rule": "order", "status": "FAIL", "detail": "", "counterexample": shown}, {"verdict": "FAIL"}]
     (run / "verdict.json").write_text(json.dumps({"verify": rows}), "utf-8")
-    page = run_page(Common("made", tmp_path / "compose.yml", "local", no_color=True, plain=False), run)
+    page = recorded_page(Common("made", tmp_path / "compose.yml", "local", no_color=True, plain=False), run)
     data = json.loads(re.findall(r'<script id="data" type="application/json">(.*?)</script>', page, re.DOTALL)[0])
     assert [(rule, number) for rule, _, _, number, _ in data["violations"]] == [("order", 4)]
     assert app(["timeline", "--run", str(run), "--html", str(html)], standalone_mode=False) == 0

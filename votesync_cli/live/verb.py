@@ -69,7 +69,7 @@ def live(
     own = f"http://127.0.0.1:{number}/"
     with bound, contextlib.ExitStack() as after:
         if run is not None:
-            text = _recorded_page(common, run)
+            text = recorded_page(common, run)
             pages = Pages(guard, None, None, lambda: text, {})
         else:
             pages = after.enter_context(_running(common, guard, network.invitation(guests, number)))
@@ -79,7 +79,8 @@ def live(
     return 0
 
 
-def _recorded_page(common: Common, run: Path) -> str:
+def recorded_page(common: Common, run: Path) -> str:
+    """The page of a recorded run. Raises: VotesyncError."""
     with case_to_show(common, run) as case:
         recording, verdict = votes_to_draw(case), case.saved_verdict()
     return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
