@@ -15,3 +15,10 @@ def check(name: str, text: str) -> None:
         path.write_text(text, encoding="utf-8")
     assert path.exists(), f"{path.name} is missing: run again with UPDATE_SNAPSHOTS=1 and read what it writes"
     assert text == path.read_text(encoding="utf-8"), f"{path.name} differs: if it should, run with UPDATE_SNAPSHOTS=1"
+
+
+def check_view(name, render):
+    """A view fits narrow and wide terminals, and matches its snapshot at 80 columns. `render` takes the width."""
+    for width in (60, 80, 120):
+        assert max(map(len, render(width).splitlines())) <= width
+    check(f"{name}_80", render(80))

@@ -168,9 +168,8 @@ def test_events_of_another_boot_are_placed_by_wall_clock_time() -> None:
     assert max(event.t for event in found.events) < 10**9
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
-def test_the_output_matches_its_snapshot(width: int) -> None:
-    snapshot.check(f"explain_{width}", text(answer(story(), Wanted(message=("3", 2))).page, width))
+def test_the_output_fits_and_matches_its_snapshot():
+    snapshot.check_view("explain", lambda width: text(answer(story(), Wanted(message=("3", 2))).page, width))
 
 
 def test_the_ascii_output_matches_its_snapshot() -> None:

@@ -203,11 +203,8 @@ def test_who_and_top_as_json() -> None:
     assert answer["queues"] == {"0": 0, "1": 1}
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
-def test_the_screen_fits_its_width(width: int) -> None:
-    shown = picture(a_board(), width)
-    assert max(map(len, shown)) <= width
-    snapshot.check(f"top_{width}", "\n".join(shown) + "\n")
+def test_the_output_fits_and_matches_its_snapshot():
+    snapshot.check_view("top", lambda width: "\n".join(picture(a_board(), width)) + "\n")
 
 
 def test_old_rounds_are_omitted_on_a_small_screen() -> None:

@@ -290,11 +290,8 @@ def text(picture: Timeline, width: int = WHOLE) -> str:
     return "".join(f"{line.rstrip()}\n" for line in lines(picture, paper))
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
-def test_the_output_matches_its_snapshot(width: int) -> None:
-    shown = text(drawn(), width)
-    assert max(map(len, shown.splitlines())) <= width
-    snapshot.check(f"timeline_{width}", shown)
+def test_the_output_fits_and_matches_its_snapshot():
+    snapshot.check_view("timeline", lambda width: text(drawn(), width))
 
 
 def test_the_ascii_output_with_clients_matches_its_snapshot() -> None:

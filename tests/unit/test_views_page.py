@@ -18,12 +18,9 @@ RESULTS = results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
 @pytest.mark.parametrize("verb", RESULTS)
-def test_the_output_matches_its_snapshot(verb: str, width: int) -> None:
-    shown = text(RESULTS[verb].page, width)
-    assert max(map(len, shown.splitlines())) <= width
-    snapshot.check(f"{verb}_{width}", shown)
+def test_the_output_matches_its_snapshot(verb):
+    snapshot.check_view(verb, lambda width: text(RESULTS[verb].page, width))
 
 
 @pytest.mark.parametrize("verb", RESULTS)

@@ -53,11 +53,8 @@ def shown(items: Sequence[Item], width: int = WHOLE, nodes: int = 5, *, plain: b
     return stream.getvalue()
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
-def test_the_table_fits_its_width(width: int) -> None:
-    text = shown(story(), width)
-    assert max(map(len, text.splitlines())) <= width
-    snapshot.check(f"tail_{width}", text)
+def test_the_output_fits_and_matches_its_snapshot():
+    snapshot.check_view("tail", lambda width: shown(story(), width))
 
 
 def test_a_pipe_gets_a_table_that_a_page_holds() -> None:
