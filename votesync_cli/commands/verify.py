@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from votesync_cli.runs.locate import case_to_verify
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.mending import mended
+from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.self_test import SelfTest
 from votesync_cli.verify.verdict import Report
 
@@ -69,6 +71,10 @@ def verify(
     report = _checked_copy(common, case.file, evidence) if is_copy else _checked(common, case.file, evidence, case.size)
     case.save_verdict("verify", report.to_json())
     return report
+
+
+# \b keeps Click from wrapping these lines.
+verify.__doc__ = "\n".join([inspect.cleandoc(verify.__doc__ or ""), "", "\b", *rules_help()])
 
 
 def _checked_copy(common: Common, file: Path, evidence: Evidence) -> Report:

@@ -1,1 +1,1 @@
-"""Recorded runs: their evidence, their verdicts, and archives of both."""
+"""Where the evidence of a run is (`locate`, `case`), and how runs are recorded, packed and pruned."""

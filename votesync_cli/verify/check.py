@@ -9,6 +9,7 @@ from pathlib import Path
 
 from votesync_cli.verify.findings import Earlier, Judge, Judged, block_place
 from votesync_cli.verify.history import Histories
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import End, Fault, Progress, Run, read
 from votesync_cli.verify.rules_copies import CopiesJudge
 from votesync_cli.verify.rules_file import Complete, Framing, Order, SessionOrder
@@ -17,19 +18,6 @@ from votesync_cli.verify.rules_journal import JournalJudge
 from votesync_cli.verify.rules_votes import VotesJudge
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteBook
-
-RULES = (
-    "framing", "order", "session-order", "complete",
-    "no-loss", "no-duplicate", "no-invention", "real-time",
-    "one-writer", "majority", "agreement", "copies",
-)  # fmt: skip
-_NEEDS = {
-    "no-loss": "the clients' histories (--history DIR)",
-    "one-writer": "the nodes' vote logs (--votes FILE)",
-    "agreement": "the nodes' journals (--journals DIR)",
-}
-_NEEDS |= dict.fromkeys(("no-duplicate", "no-invention", "real-time"), _NEEDS["no-loss"])
-_NEEDS["majority"] = _NEEDS["one-writer"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +96,7 @@ def _pass(
 
 def _verdict(path: Path, rule: str, judged: Judged | None, votes: VotesJudge | None) -> Verdict:
     if judged is None:
-        return Verdict(rule, Status.NOT_CHECKED, "", _NEEDS[rule])
+        return Verdict(rule, Status.NOT_CHECKED, "", RULES[rule].needs)
     first = judged.findings.first
     shown = None
     if first is not None:

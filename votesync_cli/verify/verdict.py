@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Any
 
 from votesync_cli.result import Part, Quote, Table, plural
+from votesync_cli.verify.promises import promise_of
 
 MOST_NAMED = 3  # rules that were not checked, in the sentence
 
@@ -69,6 +70,12 @@ class Verdict:
     needs: str = ""
     violations: int = 0
     counterexample: Counterexample | None = None
+
+    @property
+    def summary(self) -> str:
+        """The violations, what was looked at, and what is missing."""
+        violations = plural(self.violations, "violation") if self.violations else ""
+        return "; ".join(filter(None, [violations, self.detail, f"needs {self.needs}" if self.needs else ""]))
 
     def to_json(self) -> dict[str, Any]:
         """For `--json`; empty parts are left out."""
@@ -131,8 +138,12 @@ class Report:
         """A row for each rule, the first counterexample of each that fails, the sentence."""
         if self.exit_code == 3:
             return (self.sentence,)
-        rules = Table(("rule", "verdict", "detail"), tuple(_row(verdict) for verdict in self.verdicts))
-        return (rules, *self.counterexamples(), "", *self.notes, self.sentence)
+        rules = Table(
+            ("rule", "verdict", "detail"),
+            tuple((verdict.rule, str(verdict.status), verdict.summary) for verdict in self.verdicts),
+        )
+        broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in self.failed)
+        return (rules, *self.counterexamples(), "", *broken, *self.notes, self.sentence)
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[Part]:
         """The violations and the lines that show them, with an empty line before each rule.
@@ -163,10 +174,3 @@ class Report:
             "not_checked": [verdict.rule for verdict in self.unchecked],
             "notes": list(self.notes),
         }
-
-
-def _row(verdict: Verdict) -> tuple[str, ...]:
-    parts = [verdict.detail, f"needs {verdict.needs}" if verdict.needs else ""]
-    if verdict.violations:
-        parts.insert(0, plural(verdict.violations, "violation"))
-    return verdict.rule, str(verdict.status), "; ".join(filter(None, parts))

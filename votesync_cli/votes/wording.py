@@ -1,4 +1,4 @@
-"""Puts the events of the vote log into English; nothing else does. Pure.
+"""Puts the events of the vote log into English. Pure.
 
 `phrase` goes with the name of a node, as in a diagram. `sentence` stands alone and combines what several nodes logged alike,
 as in `tail`. `past` is for explanations.

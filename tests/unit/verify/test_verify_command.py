@@ -19,6 +19,7 @@ from node_runtime.protocol.votelog import encode
 from votesync_cli.app import app
 from votesync_cli.runs import store
 from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.promises import PROMISES, RULES, promise_of
 
 ROUNDS = good_rounds(10, sessions=NODES)
 
@@ -44,6 +45,15 @@ def test_exit_code_1_for_a_violation(tmp_path: Path) -> None:
     code, out, _ = run(tmp_path, put(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))))
     assert code == 1
     assert "violates order" in out
+    assert f"Broken promise: {PROMISES['order']}." in out
+
+
+def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
+    docs, help_ = (Path(__file__).parents[3] / "docs/PROMISES.md").read_text("utf-8"), run(tmp_path, "--help")[1]
+    assert re.findall(r"(?m)^\d+\. \*\*(.*?)\*\*", docs) == list(PROMISES.values())
+    for name, rule in RULES.items():
+        assert f"| `{name}` | {list(PROMISES).index(rule.promise) + 1} | {rule.checks} |" in docs
+        assert re.search(rf"{promise_of(name)}:\n(    .*\n)*    {name} +{rule.checks}\n", help_)
 
 
 def test_exit_code_2_for_an_invalid_option(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from votesync_cli.insight.report.clients import Client, Overtaken
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import Table, plural
+from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.votes.recording import session_key
 from votesync_cli.votes.text import duration
@@ -55,12 +56,8 @@ def rules(model: RunReport) -> Table:
     """One row per rule."""
     marks = {Status.PASS: "✓", Status.FAIL: "✗", Status.NOT_CHECKED: "–"}
     verdicts = model.verdict.verdicts if model.verdict is not None else ()
-    rows = []
-    for verdict in verdicts:
-        many = plural(verdict.violations, "violation") if verdict.violations else ""
-        why = "; ".join(filter(None, [many, verdict.detail, f"needs {verdict.needs}" if verdict.needs else ""]))
-        rows.append({"rule": verdict.rule, "verdict": f"{marks[verdict.status]} {verdict.status}", "why": why})
-    return _table(rows, "rule", "verdict", "why")
+    rows = ((one.rule, f"{marks[one.status]} {one.status}", promise_of(one.rule), one.summary) for one in verdicts)
+    return Table(("rule", "verdict", "promise", "why"), tuple(rows))
 
 
 def counterexample(verdict: Verdict) -> str:

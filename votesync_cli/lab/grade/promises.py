@@ -1,21 +1,15 @@
-"""The promises that a node is graded by: those of the README, and two that are taken for granted until they are broken."""
+"""The promises that a node is graded by: votesync's own, and two that are taken for granted until they are broken."""
 
 from __future__ import annotations
+
+from votesync_cli.verify import promises
 
 ANSWERED, LOSS, DOUBLE, INVENTED, ORDER, TIME = "answered", "no-loss", "no-duplicate", "no-invention", "order", "real-time"
 WRITER, PREFIX, MINORITY, CLOCKS, RECOVERY = "one-writer", "prefix", "minority", "clocks", "recovery"
 
 PROMISES = {
     ANSWERED: "Every message is answered",
-    LOSS: "What was answered stands in the file",
-    DOUBLE: "Nothing stands in it twice",
-    INVENTED: "Nothing in it was invented",
-    ORDER: "Whole blocks, in rounds sorted by time",
-    TIME: "What was answered first comes first",
-    WRITER: "One node writes at a time",
-    PREFIX: "The file only grows",
-    MINORITY: "A minority of the nodes may fail",
-    CLOCKS: "No clock is trusted",
+    **promises.PROMISES,
     RECOVERY: "After a fault, all is well again",
 }
 
