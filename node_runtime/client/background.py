@@ -6,13 +6,12 @@ The thread must import nothing: a process that is forked meanwhile would have ha
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures.thread  # noqa: F401 - asyncio would import it when it is needed
 import encodings.ascii
 import encodings.idna  # noqa: F401 - for the names of hosts
 import os
 import threading
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -23,14 +22,28 @@ _thread: threading.Thread | None = None
 _left: list[object] = []  # by the parents of this process
 
 
+class _Pool(ThreadPoolExecutor):
+    """Goes on working while the program ends: the last log records may have to look for their cluster first."""
+
+    def submit(self, work: Callable[..., T], /, *args: Any, **options: Any) -> Future[T]:
+        try:
+            return super().submit(work, *args, **options)
+        except RuntimeError:  # Python starts no more work in threads
+            future = Future[T]()
+            future.set_result(work(*args, **options))
+            return future
+
+
 def loop() -> asyncio.AbstractEventLoop:
     """The loop, which runs."""
     global _loop, _thread
     with _lock:
         if _loop is None:
-            _loop = asyncio.new_event_loop()
-            _thread = threading.Thread(target=_loop.run_forever, name="votesync", daemon=True)
+            fresh = asyncio.new_event_loop()
+            fresh.set_default_executor(_Pool())
+            _thread = threading.Thread(target=fresh.run_forever, name="votesync", daemon=True)
             _thread.start()
+            _loop = fresh
         return _loop
 
 
@@ -56,10 +69,11 @@ def is_here() -> bool:
 def _forget() -> None:
     """In a forked process: the thread of the loop is not there, and whoever held the lock neither.
 
-    The old loop is kept for ever. Its end would close connections that still belong to the parent, whose selector it shares.
+    The old loop and its tasks are kept for ever. Their end would close connections of the parent, whose selector is shared.
     """
     global _lock, _loop, _thread
-    _left.append(_loop)
+    if _loop is not None:
+        _left.append((_loop, asyncio.all_tasks(_loop)))
     _lock, _loop, _thread = threading.Lock(), None, None
 
 

@@ -26,7 +26,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_TIME, NodeId
 
-_said = logging.getLogger("votesync.log")
+_logger = logging.getLogger("votesync.log")
 _TICK_S = 0.1
 _BATCH = 4096
 
@@ -211,6 +211,10 @@ class Client:
         self._let_in()
         return True
 
+    def seq_of(self, future: asyncio.Future[Ack]) -> int | None:
+        """The number of the message that was posted with this future; None once it is acknowledged, refused or withdrawn."""
+        return next((item.seq for item in (*self._sent, *self._unsent) if item.future is future), None)
+
     async def drain(self) -> None:
         """Wait until everything is acknowledged.
 
@@ -263,19 +267,19 @@ class Client:
             if home is not None:
                 home.cancel()
             if link.is_ready:
-                _said.info("%s left node %d", self.session, node)
+                _logger.info("%s left node %d", self.session, node)
             self._link = None
             link.transport.abort()
 
-    def linked(self, link: Link) -> None:
-        """The node answered `hello`: send what is not acknowledged, oldest first."""
+    def linked(self, link: Link, last_seq: int) -> None:
+        """The node answered `hello` with the last number that it has: send what is not acknowledged, oldest first."""
         if link is not self._link:
             return
         self._unsent.extendleft(reversed(self._sent))
         self._sent.clear()
         self.turned_away = None
         link.is_ready = True
-        _said.info("%s writes through node %d", self.session, link.node)
+        _logger.info("%s writes through node %d", self.session, link.node)
         self.pump()
 
     async def _tick(self) -> None:
@@ -347,8 +351,8 @@ class Client:
         match reply:
             case {"ok": True, "seq": int(seq)} if reply.get("session") == self.session:
                 self._acknowledged(link.node, seq, reply.get("round"), reply.get("offset"))
-            case {"ok": True, "last_seq": int()}:
-                self.linked(link)
+            case {"ok": True, "last_seq": int(last_seq)}:
+                self.linked(link, last_seq)
             case {"ok": False, "retry": False, "code": str(code), "error": str(text)}:
                 self._refused(code, text, reply.get("seq"))
             case _:

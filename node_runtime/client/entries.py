@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,7 +20,7 @@ class Entry(NamedTuple):
     """A message in the file. `time` is when it was sent, by its sender's clock; `offset` is the position of its first byte.
 
     `round` and `seq` (its number in its session) are known of one's own messages. Of several that were appended together, the
-    nodes tell the `offset` of the last one only.
+    nodes tell the `offset` of the last one only. A free text of the text protocol has an empty `session` and the time 0.
     """
 
     text: str
@@ -53,20 +54,24 @@ class Parser:
         self._at += len(line)
         if header is not None and line.startswith(_BODY):
             self._header, self.position = None, self._at
-            said = parse_body(line[len(_BODY) : -1].decode(errors="replace"))
-            return None if said is None else Entry(said.text, said.session, moment(float(said.time)), *header)
+            text = line[len(_BODY) : -1].decode(errors="replace")
+            body = parse_body(text)
+            return (
+                Entry(body.text, body.session, moment(float(body.time)), *header) if body else Entry(text, "", _EPOCH, *header)
+            )
         match = _HEADER.match(line)
         self._header = (int(match[1]), start) if match is not None else None
         self.position = self.position if match is not None else self._at
         return None
 
 
-class Reader:
+class EntryReader:
     """A place in the file. `news` returns what has been written since the last call, in whole entries."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._position = 0
+        self._first: Entry | None = None  # tells this log from the next one
 
     def news(self) -> Iterator[Entry]:
         """The next entries; none before the first message makes the file.
@@ -75,8 +80,13 @@ class Reader:
         """
         if not self.path.exists():
             return
-        parser = Parser(self._position)
         with self.path.open("rb") as stream:
+            whole_lines = (line for line in islice(stream, 2) if line.endswith(b"\n"))
+            first = next(filter(None, map(Parser().feed, whole_lines)), None)
+            if first is not None and self._first not in (None, first):  # after `up --fresh`
+                self._position = 0
+            self._first = first or self._first
+            parser = Parser(self._position)
             stream.seek(self._position)
             for line in stream:
                 if not line.endswith(b"\n"):

@@ -26,7 +26,7 @@ from typing import Any
 
 from node_runtime import platform
 
-_PATIENCE_S, _PAUSE_S = 60.0, 0.1
+_PAUSE_S = 0.1
 
 
 def now_mono() -> int:
@@ -51,6 +51,8 @@ def shared_dir(env: Mapping[str, str]) -> str | None:
 class History:
     """Appends to one history file. What says that a message may have been sent is in the file before it is sent."""
 
+    patience_s = 60.0  # with a full disk
+
     def __init__(self, path: Path, session: str) -> None:
         """Open or create.
 
@@ -61,6 +63,7 @@ class History:
         self._path = path
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.BINARY, 0o644)
         _drop_torn_line(self._descriptor)
+        self.size = os.fstat(self._descriptor).st_size
         self._lines: list[str] = []
         self._is_due = False
 
@@ -109,17 +112,18 @@ class History:
     def flush(self) -> None:
         """Write what is buffered. After it the lines outlive the process. If the disk is full, wait for room.
 
-        Raises: OSError that names the file, for a full disk after `_PATIENCE_S`.
+        Raises: OSError that names the file, for a full disk after `patience_s`.
         """
         lines, self._lines = self._lines, []
         self._is_due = False
         data = memoryview("".join(lines).encode())
-        deadline = time.monotonic() + _PATIENCE_S
+        self.size += len(data)
+        deadline = time.monotonic() + self.patience_s
         while data:
             try:
                 data = data[os.write(self._descriptor, data) :]
             except OSError as error:
-                if error.errno not in platform.FULL or time.monotonic() > deadline:
+                if error.errno not in platform.FULL or time.monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
                 time.sleep(_PAUSE_S)
 

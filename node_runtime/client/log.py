@@ -7,31 +7,31 @@ not be) or `Unknown` (nobody can know yet). A `Log` may be used by many threads;
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from copy import copy
+from typing import cast
 
 from node_runtime.client import background
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
-from node_runtime.client.entries import Entry, Reader, moment
+from node_runtime.client.entries import Entry, EntryReader, moment
 from node_runtime.client.link import ask_last_seq
-from node_runtime.client.places import Place, locate
-from node_runtime.client.writer import Writer
+from node_runtime.client.places import ClusterPlace, Locator, Where
+from node_runtime.client.writer import SessionWriter
 from node_runtime.errors import ClientProtocolError, NodeError
 
 TIMEOUT = 30.0  # seconds
 LOOK = 0.05  # seconds between two looks at a file that is followed
 
-Where = str | os.PathLike[str] | None
-
-_say = logging.getLogger("votesync.log")
+_Posted = tuple[str, int, asyncio.Future[Ack]]  # text, time, answer
 
 
 class NotWritten(NodeError):
     """The message is not in the file, and will not be. Sending it again cannot double it."""
+
+    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
 
 
 class Unknown(NodeError):
@@ -39,6 +39,8 @@ class Unknown(NodeError):
 
     `session` and `seq` say which one it is. Until the log is closed, it goes on being sent.
     """
+
+    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
 
     def __init__(self, text: str, session: str, seq: int) -> None:
         super().__init__(text)
@@ -70,28 +72,32 @@ class AsyncLog:
         self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
     ) -> None:
         self.timeout = timeout
-        self._place = locate(where)
-        self._where, self._session, self._keeps_history = where, session, history
-        self._writer: Writer | None = None
-        self._turn: asyncio.Lock | None = None
-        self._is_lost = False  # no node answered: the cluster may have moved
+        self._locator = Locator(where)
+        self._session, self._keeps_history = session, history
+        self._writer: SessionWriter | None = None
+        self._turn = asyncio.Lock()  # calls hand over their messages in the order in which they began
+        self._posts: set[asyncio.Task[Entry]] = set()
 
     def anew(self, session: str | None) -> AsyncLog:
         """The same log for another process."""
         other = copy(self)
-        other._session, other._writer, other._turn = session, None, None
+        other._session, other._writer, other._turn, other._posts = session, None, asyncio.Lock(), set()
         return other
 
     @property
     def session(self) -> str:
         """The name under which this program writes now; empty before its first message."""
-        return self._writer.client.session if self._writer is not None else ""
+        return self._writer.session if self._writer is not None else ""
 
     async def __aenter__(self) -> AsyncLog:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        try:
+            if failure is None and self._posts:
+                await asyncio.wait(self._posts)
+        finally:
+            await self.close()
 
     async def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
@@ -103,46 +109,47 @@ class AsyncLog:
     async def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
         """Append messages in this order; they are on their way together.
 
-        Raises: NotWritten or Unknown for the first one that is not known to be in the file; those before it are.
+        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
-        if isinstance(texts, str):
-            raise TypeError("append_all takes several messages; append takes one")
-        sent: list[tuple[str, int, asyncio.Future[Ack]]] = []
-        client: Client | None = None
+        batch, posted = _listed(texts), list[_Posted]()
+        writer: SessionWriter | None = None
         try:
             async with asyncio.timeout(self.timeout if timeout is None else timeout):
-                client = await self.client()
-                refused = await _post(client, texts, sent)
-                entries = [_entry(text, stamp, await asyncio.shield(ack), client.session) for text, stamp, ack in sent]
-                if refused is not None:
-                    raise refused
-                return entries
-        except TimeoutError:
-            raise self._left(client, [ack for _, _, ack in sent]) from None
-        except ClientProtocolError as error:
-            raise NotWritten(f"Not written: {error}") from None
-        except OutcomeUnknownError as error:
-            raise Unknown(f"{error}", self.session, client.acked + 1 if client is not None else 0) from None
+                async with self._turn:
+                    writer = await self.writer()
+                    error: Exception | None = await _post(writer, batch, posted)
+                if posted:
+                    await asyncio.shield(posted[-1][2])  # answers come in order
+        except (TimeoutError, ClientProtocolError, OutcomeUnknownError) as cause:
+            error = cause
+        entries = _entries(posted, writer.session) if writer is not None else []
+        if len(entries) == len(batch):
+            return entries
+        failure = _failure(writer or self._writer, [answer for _, _, answer in posted[len(entries) :]], error)
+        failure.written = entries
+        raise failure
 
-    def _left(self, client: Client | None, sent: list[asyncio.Future[Ack]]) -> NodeError:
-        """What is known when time is up. What no node has got yet is taken back."""
-        why = "no node answers" if client is None or not client.is_connected else "the nodes have no majority, or are busy"
-        if client is not None and client.turned_away is not None:
-            why = client.turned_away[1]
-        self._is_lost = client is None or not client.is_connected
-        open_ = [future for future in sent if not future.done()]
-        on_the_way = [future for future in reversed(open_) if client is not None and not client.withdraw(future)]
-        if client is None or not on_the_way:
-            return NotWritten(f"Not written: {why}.")
-        seq = client.last_seq - len(on_the_way) + 1
-        return Unknown(f"Message {seq} of {client.session} may or may not be written: {why}.", client.session, seq)
+    def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
+        """Append a message without waiting: the task has its entry, or the error of `append`."""
+        task = asyncio.create_task(self.append(text, timeout=timeout))
+        self._watch(task)
+        return task
+
+    def _watch(self, post: asyncio.Task[Entry]) -> None:
+        self._posts.add(post)
+        post.add_done_callback(self._posts.discard)
+
+    async def _append_posted(self, text: str, timeout: float | None) -> Entry:
+        """`post` for another thread, which has made the task."""
+        self._watch(cast("asyncio.Task[Entry]", asyncio.current_task()))
+        return await self.append(text, timeout=timeout)
 
     async def is_written(self, error: Unknown) -> bool:
-        """Whether a message whose fate was unknown is in the file by now. After `close`, a no is final.
+        """Whether a message whose fate was unknown is in the file by now. A no may still become a yes.
 
         Raises: TimeoutError if no node can say.
         """
-        access = self._place.access
+        access = self._locator.place.access
         async with asyncio.timeout(self.timeout):
             addresses = [address for _, address in access.nodes]
             return await ask_last_seq(addresses, error.session, access.cluster, access.credentials) >= error.seq
@@ -152,7 +159,7 @@ class AsyncLog:
 
         Raises: FileNotFoundError if the file is on another machine.
         """
-        reader = _reader(self._place)
+        reader = _reader(self._locator.place)
         while True:
             for entry in reader.news():
                 yield entry
@@ -161,36 +168,39 @@ class AsyncLog:
             await asyncio.sleep(LOOK)
 
     async def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until all that this program has sent is in the file.
+        """Wait until each `post` has its result, and all that was sent is in the file.
 
         Raises: TimeoutError.
         """
-        if self._writer is not None:
-            async with asyncio.timeout(self.timeout if timeout is None else timeout):
-                await self._writer.client.drain()
+        async with asyncio.timeout(self.timeout if timeout is None else timeout):
+            if self._posts:
+                await asyncio.wait(self._posts)
+            if self._writer is not None:
+                await self._writer.drain()
 
     async def close(self) -> None:
-        """End. What is on its way may be written or not."""
+        """End, and cancel unfinished posts. What is on its way may be written or not."""
+        for post in self._posts:
+            post.cancel()
+        await self._end_session()
+
+    async def _end_session(self) -> None:
         writer, self._writer = self._writer, None
         if writer is not None:
             await writer.close()
 
-    async def client(self) -> Client:
-        """The client of the current session; a session whose history is full makes way for the next one."""
-        self._turn = self._turn or asyncio.Lock()
-        async with self._turn:
-            if self._writer is not None and self._writer.is_full:
-                await self._writer.client.drain()
-                await self.close()
-            if self._is_lost and self._writer is not None and not self._writer.client.pending:
-                place = await asyncio.to_thread(locate, self._where)
-                if place.access.nodes != self._place.access.nodes:
-                    _say.info("the cluster has moved")
-                    await self.close()
-                self._place, self._is_lost = place, False
-            if self._writer is None:
-                self._writer = await Writer.start(self._place, self._session, keeps_history=self._keeps_history)
-            return self._writer.client
+    async def writer(self) -> SessionWriter:
+        """The current session, for one caller at a time. One that is broken, or whose history is long, is replaced."""
+        writer = self._writer
+        if writer is not None and (writer.is_broken or writer.has_long_history):
+            if not writer.is_broken:
+                await writer.drain()
+            await self._end_session()
+        if self._writer is None:
+            writer = SessionWriter(self._locator, self._session, keeps_history=self._keeps_history)
+            await writer.start()
+            self._writer = writer
+        return self._writer
 
 
 class Log:
@@ -219,8 +229,8 @@ class Log:
     def __enter__(self) -> Log:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        background.do(self._own.__aexit__(failure))
 
     def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
@@ -232,16 +242,16 @@ class Log:
     def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
         """Append messages in this order; they are on their way together, which is much faster than one by one.
 
-        Raises: NotWritten or Unknown for the first one that is not known to be in the file; those before it are.
+        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
-        return background.do(self._own.append_all(texts, timeout=timeout))
+        return background.do(self._own.append_all(_listed(texts), timeout=timeout))
 
     def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
         """Append a message without waiting: the future has its entry, or the error of `append`."""
-        return background.start(self._own.append(text, timeout=timeout))
+        return background.start(self._own._append_posted(text, timeout))
 
     def is_written(self, error: Unknown) -> bool:
-        """Whether a message whose fate was unknown is in the file by now. After `close`, a no is final.
+        """Whether a message whose fate was unknown is in the file by now. A no may still become a yes.
 
         Raises: TimeoutError if no node can say.
         """
@@ -252,7 +262,7 @@ class Log:
 
         Raises: FileNotFoundError if the file is on another machine.
         """
-        reader = _reader(self._own._place)
+        reader = _reader(self._own._locator.place)
         while True:
             yield from reader.news()
             if not follow:
@@ -260,39 +270,69 @@ class Log:
             time.sleep(LOOK)
 
     def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until all that this program has sent is in the file.
+        """Wait until each `post` has its result, and all that was sent is in the file.
 
         Raises: TimeoutError.
         """
         background.do(self._own.flush(timeout=timeout))
 
     def close(self) -> None:
-        """End. What is on its way may be written or not; call `flush` first."""
+        """End, and cancel unfinished posts. What is on its way may be written or not; call `flush` first."""
         if self._owner == os.getpid():
             background.do(self._log.close())
 
 
-async def _post(
-    client: Client, texts: Iterable[str], sent: list[tuple[str, int, asyncio.Future[Ack]]]
-) -> ClientProtocolError | None:
-    """Send messages up to the first one that can never be taken; returns what is wrong with it."""
-    for text in texts:
+def _listed(texts: Iterable[str]) -> list[str]:
+    """The messages of a batch; a generator runs in its caller's thread."""
+    if isinstance(texts, str):
+        raise TypeError("append_all takes several messages; append takes one")
+    batch = list(texts)
+    for text in batch:
         if not isinstance(text, str):
             raise TypeError(f"a message is a str, not {type(text).__name__}")
+    return batch
+
+
+async def _post(client: Client, texts: list[str], posted: list[_Posted]) -> ClientProtocolError | None:
+    """Send messages up to the first one that can never be taken; returns what is wrong with it."""
+    for text in texts:
         stamp, future = time.time_ns() // 1000, asyncio.get_running_loop().create_future()
         try:
             await client.post(text, stamp, future)
         except ClientProtocolError as error:
             return error
-        sent.append((text, stamp, future))
+        posted.append((text, stamp, future))
     return None
 
 
-def _entry(text: str, stamp: int, ack: Ack, session: str) -> Entry:
-    return Entry(text, session, moment(stamp), ack.node, ack.offset, ack.round, ack.seq)
+def _entries(posted: list[_Posted], session: str) -> list[Entry]:
+    """The messages that are acknowledged."""
+    entries = []
+    for text, stamp, answer in posted:
+        if not answer.done() or answer.exception() is not None:
+            break
+        ack = answer.result()
+        entries.append(Entry(text, session, moment(stamp), ack.node, ack.offset, ack.round, ack.seq))
+    return entries
 
 
-def _reader(place: Place) -> Reader:
+def _failure(client: Client | None, unanswered: list[asyncio.Future[Ack]], cause: Exception | None) -> NotWritten | Unknown:
+    """What is known of the first message without an acknowledgement. What no node has got yet is taken back."""
+    if not isinstance(cause, TimeoutError):
+        why = str(cause)
+    elif client is not None and client.turned_away is not None:
+        why = client.turned_away[1]
+    else:
+        why = "the nodes have no majority, or are busy" if client is not None and client.is_connected else "no node answers"
+    if client is not None and unanswered:
+        for answer in reversed(unanswered):
+            client.withdraw(answer)
+        if (seq := client.seq_of(unanswered[0])) is not None:
+            return Unknown(f"Message {seq} of {client.session} may or may not be written: {why}.", client.session, seq)
+    return NotWritten(f"Not written: {why}.")
+
+
+def _reader(place: ClusterPlace) -> EntryReader:
     if place.output is None:
         raise FileNotFoundError("The shared file is not on this machine: open the log in the directory of its cluster.")
-    return Reader(place.output)
+    return EntryReader(place.output)

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
+import sys
+import threading
+import time
 import weakref
 from collections import deque
 from concurrent.futures import Future
 
 from node_runtime.client import background
-from node_runtime.client.log import AsyncLog, Where
+from node_runtime.client.log import AsyncLog
+from node_runtime.client.places import Where, pinned
+from node_runtime.client.writer import SEARCH_S, SessionWriter
 from node_runtime.errors import NodeError
 from node_runtime.protocol.blocks import CONTROL
 from node_runtime.protocol.messages import MAX_MESSAGE
 
 CAPACITY = 10_000  # records that wait for the cluster
 AT_EXIT = 10.0  # seconds that a program waits at its end for the last records
-LOOKING = 30.0  # seconds, if the cluster has not even been found by then
+GIVEN_UP = 5.0  # seconds after a flush in vain in which no other one waits: a program that ends flushes several times
 PAUSE = 0.005  # seconds
-AGAIN = 1.0  # seconds until a cluster that could not be found is looked for again
 
 _CUT = " … (cut)"
 
@@ -45,10 +50,12 @@ class LogHandler(logging.Handler):
     ) -> None:
         super().__init__(level)
         self.dropped = 0
-        self._where, self._named, self._keeps_history, self._capacity = where, session, history, capacity
+        self._where, self._named, self._keeps_history, self._capacity = pinned(where), session, history, capacity
+        self._session = session
         self._log: AsyncLog | None = None
         self._begin()
         _handlers.add(self)
+        background.loop()  # now: a program that is ending may start no thread
 
     def _begin(self) -> None:
         """In a new process: what waits there belongs to its parent."""
@@ -56,17 +63,26 @@ class LogHandler(logging.Handler):
         self._missing = 0  # records dropped since the file was told
         self._worker: Future[None] | None = None
         self._news: asyncio.Event | None = None
-        self._log = self._log and self._log.anew(None if self._named is None else f"{self._named}.{os.getpid()}")
+        self._writer: SessionWriter | None = None
+        self._posted = 0  # lines given to this writer
+        self._problem = ""  # why the last attempt failed
+        self._waits_from = 0.0
         self._is_closing = False
+
+    def _forked(self) -> None:
+        self._session = self._named and f"{self._named}.{os.getpid()}"
+        self._log = self._log and self._log.anew(self._session)
+        self._begin()
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Pass a record on, unless it tells of this very client: whoever flushes holds the lock, and waits for the client."""
-        return not (background.is_here() or record.name.startswith("votesync")) and bool(super().handle(record))
+        return not (background.is_here() or record.name == "votesync.log") and bool(super().handle(record))
 
     def emit(self, record: logging.LogRecord) -> None:
         """Queue a record."""
         try:
             text = one_line(self.format(record))
+            loop = background.loop()
         except Exception:  # noqa: BLE001 - as every handler does: a wrong format must not end the program
             self.handleError(record)
             return
@@ -78,59 +94,70 @@ class LogHandler(logging.Handler):
         if self._worker is None or (self._worker.done() and not self._is_closing):
             self._worker = background.start(self._work())
         if self._news is not None:
-            background.loop().call_soon_threadsafe(self._news.set)
+            loop.call_soon_threadsafe(self._news.set)
 
     async def _work(self) -> None:
         """Send what waits, for as long as the handler is open."""
-        self._news = asyncio.Event()
+        self._news, pause = asyncio.Event(), SEARCH_S[0]
         while not (self._is_closing and not self._waiting):
             self._news.clear()
             while self._waiting:
                 try:
-                    if self._log is None:
-                        self._log = await asyncio.to_thread(self._found)
-                    client = await self._log.client()
-                    if missing := self._missing:
-                        await client.post(f"votesync: {missing} log records were dropped here")
-                        self._missing -= missing
-                    await client.post(self._waiting[0])
-                    self._waiting.popleft()
-                except NodeError:
-                    self._log = None
-                    await asyncio.sleep(AGAIN)
+                    await self._send_next()
+                    self._problem, pause = "", SEARCH_S[0]
+                except NodeError as error:
+                    self._problem = str(error)
+                    await asyncio.sleep(pause)
+                    pause = min(2 * pause, SEARCH_S[1] / 2)
             if not self._is_closing:
                 await self._news.wait()
 
-    def _found(self) -> AsyncLog:
-        return AsyncLog(self._where, session=self._named, history=self._keeps_history)
+    async def _send_next(self) -> None:
+        if self._log is None:
+            self._log = await asyncio.to_thread(AsyncLog, self._where, session=self._session, history=self._keeps_history)
+        writer = await self._log.writer()
+        if writer is not self._writer:
+            refused = self._unacknowledged()
+            self.dropped += refused
+            self._missing += refused
+            self._writer, self._posted = writer, 0
+        if missing := self._missing:
+            await writer.post(f"votesync: {missing} log records were dropped here")
+            self._missing -= missing
+            self._posted += 1
+        await writer.post(self._waiting[0])
+        self._waiting.popleft()
+        self._posted += 1
+
+    def _unacknowledged(self) -> int:
+        return self._posted - self._writer.acked if self._writer is not None else 0
 
     def flush(self) -> None:
-        """Wait until the records are in the file, for ten seconds at most after the cluster was found."""
-        if self._worker is None or background.is_here():
+        """Wait until the records are in the file, for ten seconds at most; then say on stderr how many are not."""
+        if self._worker is None or self._is_closing or background.is_here() or time.monotonic() < self._waits_from:
             return
         try:
-            background.do(self._written())
-        except TimeoutError:
-            left = len(self._waiting)
-            logging.getLogger("votesync.log").warning("%d log records were not written in time", left)
+            background.do(self._until_written(self._worker))
+        except TimeoutError:  # not through `logging`, whose only handler may be this one
+            left, why = len(self._waiting) + self._unacknowledged(), self._problem or "the cluster did not take them in time."
+            sys.stderr.write(f"votesync: {left} log record{'s' * (left != 1)} may be lost: {why}\n")
+            self._waits_from = time.monotonic() + GIVEN_UP
 
-    async def _written(self) -> None:
-        async with asyncio.timeout(LOOKING):
-            while self._log is None:
-                await asyncio.sleep(PAUSE)
+    async def _until_written(self, worker: Future[None]) -> None:
+        while self._log is None and not self._problem and not worker.done():  # the search has a limit of its own
+            await asyncio.sleep(PAUSE)
         async with asyncio.timeout(AT_EXIT):
-            while self._waiting:
+            while self._waiting or self._unacknowledged():
                 await asyncio.sleep(PAUSE)
-            await self._log.flush()
 
     def close(self) -> None:
         """Write what is left, and end the session."""
         self.flush()
         self._is_closing = True
-        if self._log is not None:
-            background.do(self._log.close())
         if self._worker is not None:
             self._worker.cancel()
+            if self._log is not None:
+                background.do(self._log.close())
         super().close()
 
 
@@ -144,7 +171,15 @@ def one_line(text: str) -> str:
 
 def _begin_anew() -> None:
     for handler in _handlers:
-        handler._begin()
+        handler._forked()
+
+
+def _flush_all() -> None:
+    for handler in list(_handlers):
+        handler.flush()
 
 
 background.after_fork(_begin_anew)
+# Workers of `multiprocessing` end without `atexit`, and so without `logging.shutdown`, but they do run this hook.
+with contextlib.suppress(RuntimeError):  # the program is ending already
+    threading._register_atexit(_flush_all)  # type: ignore[attr-defined]  # as `concurrent.futures` does

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -18,12 +19,14 @@ VARIABLE = "VOTESYNC"
 _ASKING_S = 30.0
 _ADDRESS = re.compile(r"[^/\\,\s]+:\d{1,5}\Z")
 
+Where = str | os.PathLike[str] | None
+
 
 class NoClusterError(NodeError):
     """There is no cluster at the place that was named."""
 
 
-class Place(NamedTuple):
+class ClusterPlace(NamedTuple):
     """A cluster, and where on this machine its file and the clients' histories are; None if they are elsewhere."""
 
     access: Access
@@ -31,24 +34,47 @@ class Place(NamedTuple):
     history: Path | None = None
 
 
-def locate(where: str | os.PathLike[str] | None = None) -> Place:
-    """The cluster of a directory, of an access file, or at `host:port,host:port`; default: $VOTESYNC, or this directory.
+class Locator:
+    """The place of a cluster, which may change when the cluster is started again."""
+
+    def __init__(self, where: Where) -> None:
+        """Look for the cluster.
+
+        Raises: NoClusterError, AccessError.
+        """
+        self._where = pinned(where)
+        self.place = locate(self._where)
+
+    def refresh(self) -> None:
+        """Look again."""
+        with contextlib.suppress(NodeError):  # a cluster that is down may well come back where it was
+            self.place = locate(self._where)
+
+
+def pinned(where: Where) -> str:
+    """What `where` means now, whatever directory the program changes to later; default: $VOTESYNC, or this directory."""
+    named = os.fspath(where) if where is not None else os.environ.get(VARIABLE) or "."
+    return named if all(map(_ADDRESS.match, named.split(","))) else os.path.abspath(named)
+
+
+def locate(where: Where = None) -> ClusterPlace:
+    """The cluster of a directory, of an access file, or at `host:port,host:port`.
 
     Raises: NoClusterError, AccessError.
     """
-    named = os.fspath(where) if where is not None else os.environ.get(VARIABLE) or "."
+    named = pinned(where)
     if all(map(_ADDRESS.match, named.split(","))):
         nodes = parse_peers("addresses", ",".join(f"{node}={address}" for node, address in enumerate(named.split(","))))
-        return Place(Access(None, tuple(nodes.items()), PLAIN))
+        return ClusterPlace(Access(None, tuple(nodes.items()), PLAIN))
     path = Path(named)
     if not path.exists():
         raise NoClusterError(f"There is no {named}. Name a directory, a file of `votesync access`, or addresses as HOST:PORT.")
     if path.is_file() and path.suffix not in (".yml", ".yaml"):
-        return Place(read_access(str(path)))
+        return ClusterPlace(read_access(str(path)))
     return _of_processes(path) or _of_project(path)
 
 
-def _of_processes(path: Path) -> Place | None:
+def _of_processes(path: Path) -> ClusterPlace | None:
     """The cluster of local processes of a directory, from the record of its engine; None where that does not say it all."""
     records = [*(path / ".votesync" / "local").glob("*/state.json")] if path.is_dir() else []
     if len(records) != 1 or os.environ.get("COMPOSE_PROJECT_NAME", records[0].parent.name) != records[0].parent.name:
@@ -63,16 +89,16 @@ def _of_processes(path: Path) -> Place | None:
         access = understood({"cluster": nodes[0]["CLUSTER"], "nodes": addresses, "authority": None, "token": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
         return None  # it is being written, or of another version
-    return Place(access, Path(*shared) / "output.txt", Path(*shared) / "history")
+    return ClusterPlace(access, Path(*shared) / "output.txt", Path(*shared) / "history")
 
 
-def _of_project(path: Path) -> Place:
+def _of_project(path: Path) -> ClusterPlace:
     """Ask the command line, which knows what runs the cluster, and where."""
     own = ["--file", str(path)] if path.is_file() else []
     command = [sys.executable, "-m", "votesync_cli", *own, "access", "--here", "--json"]
     code = str(Path(__file__).resolve().parents[2])
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             command,
             cwd=None if own else path,
             env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (code, os.environ.get("PYTHONPATH"))))},
@@ -84,8 +110,10 @@ def _of_project(path: Path) -> Place:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NoClusterError(f"cannot look for a cluster in {path}: {error}") from None
-    if done.returncode:
-        _, _, why = done.stderr.rpartition("votesync: ")  # behind lines of progress
+    if process.returncode:
+        _, _, why = process.stderr.rpartition("votesync: ")  # behind lines of progress
         raise NoClusterError(" ".join(why.split()) or f"no cluster in {path}")
-    said = json.loads(done.stdout)
-    return Place(understood(said), *(Path(said[name]) if said.get(name) else None for name in ("output", "history")))
+    access = json.loads(process.stdout)
+    return ClusterPlace(
+        understood(access), *(Path(access[name]) if access.get(name) else None for name in ("output", "history"))
+    )

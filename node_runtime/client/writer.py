@@ -1,66 +1,140 @@
-"""One session of a program that writes a log: its client, and the history that `votesync verify` reads."""
+"""One session of a program that writes a log: a client that follows its cluster, and the history that `verify` reads."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
 import re
 import secrets
 import sys
 import time
+from collections import deque
 from pathlib import Path
 
 from node_runtime.client.client import Client
 from node_runtime.client.history import History
-from node_runtime.client.places import Place
+from node_runtime.client.link import Link
+from node_runtime.client.places import Locator
 
-WINDOW = 1024  # messages on their way
-MOST_MESSAGES = 50_000  # of a session with a history, which has about 12 MB then; the next one begins a new session
-MOST_BYTES = 64 * 1024 * 1024  # of all histories of one program
-IN_USE = 600.0  # seconds after its last line in which a history is left alone
+WINDOW = 1024  # messages in flight
+MOST_BYTES = 64 * 1024 * 1024  # of the finished histories of one program; one that is being written may have a quarter
+IN_USE_S = 600.0  # an unfinished history is left alone for so long after its last line
+SEARCH_S = (1.0, 16.0)  # between two searches for a cluster that does not answer: at first, and at most
 
-_say = logging.getLogger("votesync.log")
+_logger = logging.getLogger("votesync.log")
 
 
-class Writer:
-    """A client with a history, or without one."""
+class SessionWriter(Client):
+    """A client that outlives `votesync down` and `up`. Without a `session`, it makes up a new one."""
 
-    def __init__(self, client: Client, history: History | None) -> None:
-        self.client = client
-        self._history = history
-
-    @classmethod
-    async def start(cls, place: Place, session: str | None, *, keeps_history: bool) -> Writer:
-        """Begin a session; one that was named may have been used before, so the nodes are asked for its last number."""
+    def __init__(self, locator: Locator, session: str | None, *, keeps_history: bool) -> None:
         name = session or f"{_program()}-{secrets.token_hex(4)}"
-        history = _open_history(place.history, name) if keeps_history and place.history is not None else None
-        nodes = place.access.nodes
-        own = int.from_bytes(name.encode(), "big") % len(nodes)  # programs spread over the nodes
-        ids, addresses = zip(*nodes[own:], *nodes[:own], strict=True)
-        client = Client(
-            addresses, name, nodes=ids, window=WINDOW, history=history, last_seq=None if session else 0,
-            cluster=place.access.cluster, credentials=place.access.credentials,
-        )  # fmt: skip
-        try:
-            await client.start()
-        except BaseException:
-            if history is not None:
-                history.close()
-            raise
-        if history is not None:
-            history.begin(client.last_seq + 1, None)
-        return cls(client, history)
+        super().__init__([], name, window=WINDOW, last_seq=None if session else 0)
+        self._locator = locator
+        self._keeps_history = keeps_history
+        # The histories that share a budget: of all runs of this program, or of all forks of a named session.
+        self._family = re.sub(r"\.\d+$", "", session) + ".[0-9]*.jsonl" if session else f"{_program()}-????????.jsonl"
+        self._aim()
 
     @property
-    def is_full(self) -> bool:
-        """Whether the next message should begin a new session."""
-        return self._history is not None and self.client.acked >= MOST_MESSAGES
+    def is_broken(self) -> bool:
+        """Whether it has stopped for good, for example because a node refused it."""
+        return self._broken is not None
 
-    async def close(self) -> None:
-        """End the session."""
-        unknown = await self.client.close()
+    @property
+    def has_long_history(self) -> bool:
+        """Whether a new writer should take over, with a new history."""
+        return self._history is not None and self._history.size >= MOST_BYTES // 4
+
+    async def start(self) -> None:
+        """Begin the session; one that was named may have been used before, so the nodes are asked for its last number."""
+        while not self._tasks:
+            try:
+                async with asyncio.timeout(SEARCH_S[1]):
+                    await super().start()
+            except TimeoutError:
+                await self._search()
+        self._begin_history(self.last_seq + 1)
+        self._tasks.append(asyncio.create_task(self._follow_cluster()))
+        self._tasks[-1].add_done_callback(self._task_ended)
+
+    async def close(self) -> int:
+        """End the session and its history."""
+        unknown = await super().close()
         if self._history is not None:
-            self._history.done(self.client.acked, unknown, 0, complete=not unknown)
+            self._history.done(self.acked, unknown, 0, complete=not unknown)
             self._history.close()
+        return unknown
+
+    def linked(self, link: Link, last_seq: int) -> None:
+        """A log that lacks acknowledged messages is another one (`up --fresh`, a backup): go on where it ends."""
+        missing = self.last_seq - self.pending - last_seq
+        if missing > 0 and not self.is_broken:
+            _logger.warning("the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session)
+            self._unsent = deque(item._replace(seq=item.seq - missing) for item in (*self._sent, *self._unsent))
+            self._sent.clear()
+            self._last_seq, self._invoked = self.last_seq - missing, last_seq
+            self._begin_history(last_seq + 1)
+        super().linked(link, last_seq)
+
+    def _aim(self) -> None:
+        """Use the nodes of the cluster's current place; sessions spread over them."""
+        access = self._locator.place.access
+        own = int.from_bytes(self.session.encode(), "big") % len(access.nodes)
+        self._nodes = [*access.nodes[own:], *access.nodes[:own]]
+        self._cluster, self._credentials = access.cluster, access.credentials
+
+    async def _search(self) -> None:
+        await asyncio.to_thread(self._locator.refresh)
+        self._aim()
+
+    async def _follow_cluster(self) -> None:
+        """While messages wait and no node answers, look whether the cluster has other addresses now."""
+        pause = SEARCH_S[0]
+        while True:
+            last_post = self._time
+            await asyncio.sleep(pause)
+            if self.is_connected:
+                pause = SEARCH_S[0]
+            elif self.pending or self._time != last_post:  # a call that has timed out meanwhile counts, too
+                await self._search()
+                pause = min(2 * pause, SEARCH_S[1])
+
+    def _begin_history(self, first: int) -> None:
+        if self._history is not None:
+            self._history.close()
+        self._history, directory = None, self._locator.place.history
+        if not self._keeps_history or directory is None:
+            return
+        path = directory / f"{self.session}.jsonl"
+        try:
+            if path.exists() and path.stat().st_size >= MOST_BYTES // 4:
+                path.unlink()
+            self._history = _ExpendableHistory(path, self.session)
+            self._history.begin(first, None)
+            make_room(directory, self._family)
+        except OSError as error:
+            _logger.warning("cannot keep a history for `votesync verify`: %s", error)
+
+
+class _ExpendableHistory(History):
+    """A history that never holds its program up. If it cannot be written it is removed: half of it would mislead `verify`."""
+
+    patience_s = 0.0
+    _is_abandoned = False
+
+    def flush(self) -> None:
+        if self._is_abandoned:
+            self._lines.clear()
+            return
+        try:
+            super().flush()
+        except OSError as error:
+            self._is_abandoned = True
+            _logger.warning("cannot keep a history for `votesync verify`: %s", error)
+            with contextlib.suppress(OSError):  # the warning has named the file
+                self._path.unlink()
 
 
 def _program() -> str:
@@ -69,28 +143,21 @@ def _program() -> str:
     return name or "python"
 
 
-def _open_history(directory: Path, session: str) -> History | None:
-    """A history for a new session; None if it cannot be written, which is no reason to stop."""
-    try:
-        history = History(directory / f"{session}.jsonl", session)
-        program = session.rpartition("-")[0]
-        if program:
-            make_room(directory, f"{program}-????????.jsonl")
-    except OSError as error:
-        _say.warning("nothing is noted for `votesync verify`: %s", error)
-        return None
-    return history
-
-
-def make_room(directory: Path, pattern: str, *, spared: float = IN_USE) -> None:
-    """Remove the oldest of these histories if they are too long, but not the newest, nor any of the last `spared` seconds.
+def make_room(directory: Path, pattern: str, *, spared: float = IN_USE_S) -> None:
+    """Remove the oldest of these histories if they are too long, but not the newest, nor unfinished ones of `spared` seconds.
 
     Raises: OSError.
     """
-    found = [(path.stat(), path) for path in directory.glob(pattern)]
-    size = sum(status.st_size for status, _ in found)
-    for status, path in sorted(found, key=lambda one: one[0].st_mtime)[:-1]:
-        if size <= MOST_BYTES or time.time() - status.st_mtime < spared:
-            return
-        path.unlink(missing_ok=True)
-        size -= status.st_size
+    with contextlib.suppress(FileNotFoundError):  # another process is making room
+        histories = [(path.stat(), path) for path in directory.glob(pattern)]
+        size = sum(status.st_size for status, _ in histories)
+        for status, path in sorted(histories, key=lambda history: history[0].st_mtime)[:-1]:
+            if size > MOST_BYTES and (time.time() - status.st_mtime >= spared or _is_finished(path, status.st_size)):
+                path.unlink()
+                size -= status.st_size
+
+
+def _is_finished(path: Path, size: int) -> bool:
+    with path.open("rb") as stream:
+        stream.seek(max(0, size - 512))
+        return stream.read().rstrip().rpartition(b"\n")[2].startswith(b'{"event":"done"')

@@ -180,18 +180,19 @@ def test_a_place_without_a_cluster_is_named(tmp_path: Path) -> None:
 
 def test_log_records_of_many_processes_are_in_one_file_in_the_order_of_each(cluster: Cluster) -> None:
     program = """
-import logging, multiprocessing, sys, votesync
+import gc, logging, multiprocessing, votesync
 logging.basicConfig(level="INFO", format="%(levelname)s %(message)s", handlers=[votesync.LogHandler()])
 def work(number):
+    gc.collect()
     for count in range(100):
         logging.info("job %d record %d", number, count)
     try:
         1 / 0
     except ZeroDivisionError:
         logging.exception("job %d failed", number)
-    logging.shutdown()
 jobs = [multiprocessing.get_context("fork").Process(target=work, args=(number,)) for number in range(4)]
 logging.info("begin")
+logging.root.handlers[0].flush()
 [job.start() for job in jobs]
 [job.join() for job in jobs]
 logging.info("end")
