@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 import sys
 
 import pytest
 from hypothesis import settings
+
+from votesync_cli.errors import EnvironmentFault
 
 # The time for an example depends on the load of the machine, so it has no deadline.
 settings.register_profile("votesync", deadline=None)
@@ -31,3 +34,33 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         fixtures = item._fixtureinfo.name2fixturedefs.values()  # pytest has no public name for it
         if any(definitions[-1].scope == "module" for definitions in fixtures):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
+
+
+def unavailable(reason: str) -> None:
+    """Skip a test that needs Docker, or fail it where Docker is required."""
+    if os.environ.get("VOTESYNC_REQUIRE_DOCKER") == "1":
+        pytest.fail(f"VOTESYNC_REQUIRE_DOCKER=1, but {reason}")
+    pytest.skip(reason)
+
+
+@pytest.fixture(scope="session")
+def engine():
+    """The engine of this machine; without one, these tests are skipped, or fail if one is required."""
+    from votesync_cli.engines.docker.engine import DockerEngine
+
+    try:
+        docker = DockerEngine.connect()
+    except EnvironmentFault as error:
+        unavailable(error.message)
+    yield docker
+    docker.close()
+
+
+@pytest.fixture(scope="session")
+def base_image(engine):
+    """An image with Python that is on this machine."""
+    for name in filter(None, (os.environ.get("VOTESYNC_BASE_IMAGE"), "votesync-base:bookworm", "python:3.12-slim")):
+        if subprocess.run(["docker", "image", "inspect", name], capture_output=True, check=False).returncode == 0:
+            return name
+    unavailable("no image with Python is on this machine: set VOTESYNC_BASE_IMAGE")
+    return None

@@ -12,6 +12,7 @@ import pytest
 from tests.component.memory_engine import MemoryEngine
 from votesync_cli.actions.start import carry_out, refuse_outage
 from votesync_cli.commands.wait import await_clients
+from votesync_cli.engines import rolling
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import changes, plan
 from votesync_cli.engines.rollout import Rollout
@@ -187,42 +188,70 @@ def test_nodes_that_work_are_not_replaced_while_another_one_cannot_answer(projec
         refuse_outage(plan(project, changed), changed)
 
 
-class Watched(MemoryEngine):
-    """Node 0 leads until it is asked to hand over; a new node is healthy when it is asked for the second time."""
+class Outdated(MemoryEngine):
+    """A cluster whose services all have to be recreated. Node 0 leads; a new node first gives the answers in `rejoining`."""
 
-    def __init__(self) -> None:
+    def __init__(self, project, *rejoining):
         super().__init__()
-        self.leader, self.fresh = 0, set[str]()
+        self.leader, self.rejoining, self.answers = 0, (), {}
+        up(self, project)
+        self.services = {name: replace(service, config_hash="old") for name, service in self.services.items()}
+        self.rejoining, self.calls = rejoining, []
 
-    def create(self, project: ComposeProject, service: Service) -> None:
+    def create(self, project, service):
         super().create(project, service)
-        self.fresh.add(service.name)
+        self.answers[service.name] = list(self.rejoining)
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
+    def admin(self, project, name, request, timeout=5.0):
         if request["op"] == "lead":
-            self.leader = int(str(request["node"]))
+            self.leader = request["node"]
             self.calls.append(f"lead {self.leader}")
             return {"ok": True}
-        said = super().admin(project, name, request, timeout)
-        if name in self.fresh:
-            self.fresh.remove(name)
-            said["healthy"] = False
-        elif said["healthy"]:
-            self.calls.append(f"healthy {name}")
-        return said | {"role": "leader" if project.service(name).id == self.leader else "follower"}
+        role = "leader" if project.service(name).id == self.leader else "follower"
+        status = super().admin(project, name, request, timeout) | {"role": role, "decided": 9}
+        if self.answers.get(name):
+            self.calls.append(f"await {name}")
+            return status | self.answers[name].pop(0)
+        return status
+
+    def removed(self):
+        return [int(call[-1]) for call in self.calls if call.startswith("remove cluster")]
 
 
-def test_nodes_are_recreated_one_after_the_other_and_a_leader_hands_over_first(project: ComposeProject) -> None:
-    engine = Watched()
+def test_each_node_catches_up_before_the_next_is_recreated_and_the_leader_is_last(project):
+    engine = Outdated(project, {"healthy": False}, {"decided": 8})
     up(engine, project)
-    engine.services = {name: replace(found, config_hash="old") for name, found in engine.services.items()}
-    engine.calls.clear()
+    followers = [f"{verb} cluster_sync_{number}" for number in (2, 3) for verb in ("remove", "create", "await", "await")]
+    assert engine.calls[1:11] == [*followers, "lead 1", "remove cluster_sync_1"]
+
+
+def test_a_node_that_is_down_is_recreated_first(project):
+    engine = Outdated(project)
+    engine.kill(project, "cluster_sync_3")
     up(engine, project)
-    first = engine.calls.index("remove cluster_sync_1")
-    second = engine.calls.index("remove cluster_sync_2")
-    assert "lead 1" in engine.calls[:first]
-    assert "healthy cluster_sync_1" in engine.calls[first:second]
-    assert any(call.startswith("lead") for call in engine.calls[first:second]), "node 1 led meanwhile"
+    assert engine.removed() == [3, 2, 1]
+
+
+def test_an_update_that_fails_keeps_the_other_nodes_and_can_be_continued(project):
+    engine = Outdated(project)
+    engine.after_create = ended("node", 1)
+    with pytest.raises(CommandFailed, match="cluster_sync_2 exited"):
+        up(engine, project)
+    assert engine.removed() == [2]
+    engine.after_create = None
+    up(engine, project)
+    assert engine.removed() == [2, 3, 1]
+
+
+@pytest.mark.parametrize(("is_upgrade", "removed"), [(True, [2]), (False, [2, 3, 1])])
+def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings(project, is_upgrade, removed, monkeypatch):
+    monkeypatch.setattr(rolling, "REJOIN_SECONDS", 0.1)
+    engine = Outdated(project, *[{"healthy": False, "why": "it needs version 9"}] * 100)
+    before = engine.observe(project)
+    run = Rollout(engine, project, time.monotonic() + 3, is_upgrade=is_upgrade)
+    with pytest.raises(TimedOut, match="it needs version 9"):
+        carry_out(run, plan(project, before), before, wait=True, rollback=True)
+    assert engine.removed() == removed
 
 
 @pytest.mark.parametrize(

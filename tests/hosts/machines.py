@@ -76,11 +76,11 @@ class Machines:
 
     def votesync(self, directory: Path, *words: str, manager: int = 1, code: int | None = 0) -> CompletedProcess[str]:
         """Run a verb on the operator's machine, which talks to the engine of one `manager`."""
-        with self._as_operator():
+        with self.as_operator():
             return votesync(directory, *words, code=code, DOCKER_HOST=self.engine(manager), VOTESYNC_SWARM_HEARTBEAT="120")
 
     @contextlib.contextmanager
-    def _as_operator(self) -> Iterator[None]:
+    def as_operator(self) -> Iterator[None]:
         """Let this thread, and the threads that it starts, be on the operator's network."""
         with open("/proc/thread-self/ns/net") as here, open(f"/run/netns/hosts-{self.name}-0") as there:
             _enter(there.fileno())

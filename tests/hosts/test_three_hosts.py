@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,7 +12,9 @@ import pytest
 
 from tests.hosts.lab import Lab
 from tests.hosts.machines import Machines
+from tests.released.versions import code_of
 from tests.waiting import until
+from votesync_cli.progress import told_to
 
 pytestmark = pytest.mark.xdist_group("hosts")  # one set of hosts for all of them
 
@@ -48,3 +53,23 @@ def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manag
     lab.finish(lost_votes=True)
     lab.votesync("verify", "--run", "latest")
     assert three.docker(1, "service", "ls", "--quiet") == ""
+
+
+@pytest.mark.long
+def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three, tmp_path):
+    lab, recreated = Lab(three, tmp_path), []
+    environment = os.environ | {"PYTHONPATH": str(code_of("549f58a", tmp_path / "old")), "DOCKER_HOST": three.engine(1)}
+    up = "up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5", "--timeout", "600"
+    with three.as_operator():
+        subprocess.run([sys.executable, "-m", "votesync_cli", *up], cwd=lab.directory, env=environment, check=True)
+
+    def watch(line):
+        if line.startswith("Recreating cluster_sync"):
+            recreated.append(line)
+            lab.grows(f"before: {line}")
+
+    with told_to(watch):
+        lab.votesync("up")
+    assert len(recreated) == 3
+    lab.grows("after the upgrade")
+    lab.finish()

@@ -13,7 +13,7 @@ from typing import Any
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.context import compose_file, name_of, sources
-from votesync_cli.engines.docker.build_context import image_name, write_context
+from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.engines.docker.connection import is_rootless
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.progress import say
@@ -66,7 +66,9 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
         different = sorted(name for name, value in asked.items() if settings.get(name) != value)
         changed = [flag_of(name) for name in different]
         if not anew and not changed:
-            return Draft(old, _parsed(common, old), False, whose)
+            project = _parsed(common, old)
+            _note_other_version(project)
+            return Draft(old, project, False, whose)
         raise UsageError(
             f"{', '.join(changed) or 'This'} would replace {compose_file(common)}, which {OTHERS[whose]}.",
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
@@ -74,6 +76,12 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
     spec = _spec(common, settings, asked, _user(common, None if anew else old))
     text = render(replace(spec, first=None if fresh else _first(common, known, spec)))
     return Draft(text, _parsed(common, text), text != old, whose)
+
+
+def _note_other_version(project: ComposeProject) -> None:
+    """An edited file keeps the name of its image, so running nodes look up to date whichever votesync started them."""
+    if re.fullmatch(REPOSITORY + ":[0-9a-f]{12}", project.image) and project.image != (image := image_name(project.base_image)):
+        say(f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}.")
 
 
 def _first(common: Common, known: Mapping[str, Any], spec: ClusterSpec) -> int | None:

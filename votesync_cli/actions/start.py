@@ -16,6 +16,7 @@ from votesync_cli.engines.base import Engine, NodeStatus, Observed
 from votesync_cli.engines.context import open_engine, read_project
 from votesync_cli.engines.membership import converge
 from votesync_cli.engines.plan import Operation, changes, plan
+from votesync_cli.engines.rolling import disruptive_steps, roll
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.progress import say
@@ -59,6 +60,7 @@ def start_cluster(
                 refuse_outage(steps, before)
             _settle_data(engine, project, before, fresh=fresh, wait=wait)
             previous = as_it_ran(common, project)
+            run.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
             save(common, draft)
             begun = recorder.begin(engine, previous, steps, anew=not before)
             run.before_removal = partial(recorder.last_words, engine, previous, begun)
@@ -76,7 +78,7 @@ def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:
 
 
 def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> None:
-    """Refuse to replace nodes while another one cannot answer: `up` would fail, and its rollback remove those that worked.
+    """Refuse to replace nodes while another one cannot answer: the cluster could lose its majority.
 
     Raises: CommandFailed.
     """
@@ -137,14 +139,19 @@ def carry_out(
         run.deadline += time.monotonic() - started  # building an image is not what --timeout is for
         project_files.note_members(project)
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if has_changed(project) else []
-        run.carry_out([step for step in steps if (step.role != "client" or step.kind == "remove") and step not in leaving])
+        rolling = disruptive_steps(run, steps)
+        clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
+        run.carry_out([step for step in steps if step not in (*leaving, *rolling, *clients)])
+        if rolling:
+            rollback = False  # it would remove the nodes that are up to date, and the majority with them
+            roll(run, rolling, wait=wait)
         if has_changed(project):
             rollback = False  # who is a member is decided by the cluster, and what was decided stays
             check: Callable[[], None] = partial(run.check_alive, "node") if wait else lambda: None
             ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]
             converge(engine, project, run.deadline, partial(_retire, run, leaving), leaving=ids, check=check)
         nodes = run.await_ready() if wait else None
-        run.carry_out([step for step in steps if step.role == "client" and step.kind != "remove"])
+        run.carry_out(clients)
         if wait:
             run.check_alive("client")
     except (VotesyncError, KeyboardInterrupt) as error:

@@ -58,9 +58,18 @@ class NodeStatus:
         return f"node {self.node}"
 
     @property
+    def is_healthy(self) -> bool:
+        """Whether it says that it can have messages decided."""
+        return self.get("healthy") is True
+
+    def get(self, field: str, default: Any = None) -> Any:
+        """A field of its status."""
+        return (self.status or {}).get(field, default)
+
+    @property
     def faults(self) -> list[Mapping[str, Any]]:
         """Its active faults."""
-        found = (self.status or {}).get("faults")
+        found = self.get("faults")
         return [fault for fault in found if isinstance(fault, Mapping)] if isinstance(found, list) else []
 
 

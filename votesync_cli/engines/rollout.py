@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from votesync_cli.engines.base import ENDED, Engine, NodeStatus, Observed
 from votesync_cli.engines.context import last_lines
@@ -18,7 +19,6 @@ from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import plural
 
-_BACK_SECONDS = 5.0  # how long a node that was created anew may take until it works
 _ENVIRONMENT = EnvironmentFault.exit_code  # a node ends with the same: a full disk, a port that is taken
 
 
@@ -26,7 +26,8 @@ _ENVIRONMENT = EnvironmentFault.exit_code  # a node ends with the same: a full d
 class Rollout:
     """One run of `up` on an engine. `done` is what it has done so far; `deadline` is on the monotonic clock.
 
-    `before_removal` is called with the name of each node that is about to be removed.
+    `before_removal` is called with the name of each node that is about to be removed. `is_upgrade`: the nodes get another
+    version, and no setting that would keep new ones from talking to old ones.
     """
 
     engine: Engine
@@ -34,7 +35,7 @@ class Rollout:
     deadline: float
     done: list[Operation] = field(default_factory=list)
     before_removal: Callable[[str], None] = lambda _: None
-    is_patient: bool = True  # it waits for each node that it has created anew before it removes the next one
+    is_upgrade: bool = False
 
     def carry_out(self, steps: Sequence[Operation]) -> None:
         """Do these steps, in order.
@@ -47,28 +48,10 @@ class Rollout:
             if step.kind != "nothing":
                 say(step.progress)
                 if step.role == "node" and step.kind in {"remove", "recreate"}:
-                    if self.project.links is None and self._is_healthy(step.service):
-                        self._await_last()
+                    if self.project.links is None:
                         hand_over(self.engine, self.project, step.service)
                     self.before_removal(step.service)
                 self._do(step)
-
-    def _await_last(self) -> None:
-        """Wait until the node that was created anew last works, so that clients can go on while the next one is away.
-
-        If it does not, it may not understand the others before all have changed (TLS): then nobody waits for the rest.
-        """
-        last = next((step.service for step in reversed(self.done) if (step.role, step.kind) == ("node", "recreate")), None)
-        until = min(self.deadline, time.monotonic() + _BACK_SECONDS)
-        while last is not None and self.is_patient and not self._is_healthy(last):
-            self.is_patient = time.monotonic() < until
-            time.sleep(POLL)
-
-    def _is_healthy(self, name: str) -> bool:
-        try:
-            return self.engine.admin(self.project, name, {"op": "status"}, 1.0).get("healthy") is True
-        except VotesyncError:
-            return False
 
     def _do(self, step: Operation) -> None:
         engine, project, name = self.engine, self.project, step.service
@@ -166,7 +149,7 @@ class Rollout:
         if steps:
             say(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
         for step in steps:
-            _attempt(lambda step=step: self._do(step))  # type: ignore[misc]  # mypy cannot infer a lambda's default
+            _attempt(partial(self._do, step))
         self.done = []
         if alone:
             _attempt(lambda: self.engine.teardown(self.project))

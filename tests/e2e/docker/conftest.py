@@ -1,48 +1,16 @@
-"""A Docker Engine, a base image, and projects that are removed after their tests."""
+"""Projects on Docker that are removed after their tests."""
 
 from __future__ import annotations
 
 import os
-import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import Cluster, wipe
-from votesync_cli.engines.docker.engine import DockerEngine
-from votesync_cli.errors import EnvironmentFault
 
 Maker = Callable[[str], Cluster]
-_LOCAL_BASE = "votesync-base:bookworm"  # made without a registry, where there is none
-
-
-def _missing(reason: str) -> None:
-    if os.environ.get("VOTESYNC_REQUIRE_DOCKER") == "1":
-        pytest.fail(f"VOTESYNC_REQUIRE_DOCKER=1, but {reason}")
-    pytest.skip(reason)
-
-
-@pytest.fixture(scope="session")
-def engine() -> Iterator[DockerEngine]:
-    """The engine of this machine; without one, these tests are skipped, or fail if one is required."""
-    try:
-        found = DockerEngine.connect()
-    except EnvironmentFault as error:
-        _missing(error.message)
-        raise
-    yield found
-    found.close()
-
-
-@pytest.fixture(scope="session")
-def base_image(engine: DockerEngine) -> str:
-    """An image with Python that is on this machine."""
-    for name in filter(None, (os.environ.get("VOTESYNC_BASE_IMAGE"), _LOCAL_BASE, "python:3.12-slim")):
-        if subprocess.run(["docker", "image", "inspect", name], capture_output=True, check=False).returncode == 0:
-            return name
-    _missing("no image with Python is on this machine: set VOTESYNC_BASE_IMAGE")
-    raise AssertionError
 
 
 @pytest.fixture

@@ -7,15 +7,14 @@ import os
 import socket
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator
-from io import BytesIO
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.ports import free_ports
+from tests.released.versions import code_of
 from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -82,16 +81,6 @@ def mixed(tmp_path: Path) -> Iterator[Mixed]:
     yield cluster
     for node in NODES:
         cluster.stop(node)
-
-
-def code_of(version: str, place: Path) -> Path:
-    """The nodes' code as it was released; skips the test where the history is missing."""
-    packed = subprocess.run(["git", "archive", version, "node_runtime"], cwd=ROOT, capture_output=True, check=False)
-    if packed.returncode:
-        pytest.skip(f"this copy of the project has no history back to {version}")
-    with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
-        archive.extractall(place, filter="data")
-    return place
 
 
 @pytest.mark.long

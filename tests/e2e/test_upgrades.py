@@ -1,0 +1,142 @@
+"""`votesync up` upgrades clusters that released versions have started, while their clients write (docs/UPGRADES.md)."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.cli import votesync
+from tests.released.versions import PRODUCT, ROOT, code_of
+from tests.waiting import LIMIT, until
+from votesync_cli.progress import told_to
+
+long = pytest.mark.long
+pytestmark = pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)
+
+
+class Project:
+    """Three nodes and clients that keep sending, in a directory where several versions of votesync are used."""
+
+    def __init__(self, directory, engine, environment):
+        self.directory, self.engine, self.environment = directory, engine, environment
+
+    def cli(self, *words, code=0):
+        return votesync(self.directory, *words, "--engine", self.engine, code=code, **self.environment)
+
+    def up_with(self, source, *words, code=0):
+        """`votesync up` of the version in the directory `source`; returns its stderr."""
+        command = [sys.executable, "-m", "votesync_cli", "up", "--engine", self.engine, "--timeout", str(LIMIT), *words]
+        environment = os.environ | self.environment | {"PYTHONPATH": str(source)}
+        done = subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stderr
+        return done.stderr
+
+    def start_with(self, source, *words):
+        self.up_with(source, "--nodes", "3", "--messages", "1000000", "--rate", "10", *words)
+        self.await_writes()
+
+    def rows(self, verb):
+        return [json.loads(line) for line in self.cli(verb, "--json", code=None).stdout.splitlines()]
+
+    def pids(self):
+        return {row["service"]: row["pid"] for row in self.rows("ps") if row["role"] == "node"}
+
+    def await_writes(self):
+        """Wait until each client has had several more messages acknowledged."""
+
+        def acknowledged():
+            return [
+                len(re.findall(rb'"event": ?"ok"', path.read_bytes())) for path in sorted(self.directory.glob("*/history/*"))
+            ]
+
+        until(lambda: len(acknowledged()) == 3, "the clients start")
+        before = acknowledged()
+        until(lambda: all(now > old + 2 for old, now in zip(before, acknowledged(), strict=True)), "the clients are served")
+
+    def upgrade(self):
+        """Today's `up`. Whenever it is about to recreate a node, clients have to be served."""
+        before, recreated = self.pids(), []
+
+        def watch(line):
+            assert "at once" not in line
+            if match := re.match(r"Recreating (cluster_sync_\d)", line):
+                recreated.append(match[1])
+                self.await_writes()
+
+        with told_to(watch):
+            self.cli("up", "--timeout", str(LIMIT))
+        assert sorted(recreated) == sorted(before)
+        assert not set(before.values()) & set(self.pids().values())
+        self.await_writes()
+        return recreated
+
+    def verify(self):
+        self.cli("stop", "clients")
+        report = self.cli("verify").stdout
+        for rule in "no-loss", "no-duplicate", "agreement":
+            assert re.search(rf"{rule} +PASS", report), report
+
+
+@pytest.fixture
+def project(request, tmp_path):
+    environment = {"COMPOSE_PROJECT_NAME": f"vst{os.getpid()}-upgrade"}
+    if request.param == "docker":
+        environment["VOTESYNC_BASE_IMAGE"] = request.getfixturevalue("base_image")
+    project = Project(tmp_path / "lab", request.param, environment)
+    project.directory.mkdir()
+    yield project
+    project.cli("down", "--no-keep")
+
+
+@pytest.mark.parametrize("options", ["", pytest.param("--copies --tls", marks=long)])
+def test_the_previous_release_is_upgraded_and_can_take_over_again(project, options, tmp_path):
+    previous = code_of("549f58a", tmp_path / "previous")
+    project.start_with(previous, *options.split())
+    project.upgrade()
+    assert "Everything is up to date" in project.cli("up").stdout
+    assert project.up_with(previous).count("Recreating cluster_sync") == 3
+    project.await_writes()
+    project.verify()
+
+
+@long
+@pytest.mark.parametrize("version", ["1274c96", "549f58a"])
+def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
+    steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
+    project.start_with(code_of(version, tmp_path / "old"), *steady)
+    (leader,) = [row["service"] for row in project.rows("status") if row["role"] == "leader"]
+    assert project.upgrade()[-1] == leader
+    project.verify()
+
+
+@long
+def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project, tmp_path):
+    first = code_of("1274c96", tmp_path / "first")
+    project.start_with(first)
+    project.upgrade()
+    project.cli("down")
+    assert "state is damaged" in project.up_with(first, code=1)
+    project.cli("up")
+    project.await_writes()
+    project.verify()
+
+
+@long
+def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(project, tmp_path):
+    future = tmp_path / "future"
+    for folder in PRODUCT:
+        shutil.copytree(ROOT / folder, future / folder)
+    for path in (future / "node_runtime" / "protocol").glob("*.py"):
+        path.write_text(re.sub(r"(?m)^(PROTOCOL|OLDEST)_VERSION = \d+", r"\1_VERSION = 99", path.read_text()))
+    project.start_with(ROOT)
+    before = project.pids()
+    error = project.up_with(future, "--timeout", "30", code=124)
+    assert re.search(r"has not rejoined the cluster: .* of the peer protocol, but this node version 99", error)
+    project.await_writes()
+    project.cli("up")
+    assert len(before.items() & project.pids().items()) == 2
+    project.verify()

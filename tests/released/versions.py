@@ -1,0 +1,26 @@
+"""The code of released versions, from the history of this checkout."""
+
+import subprocess
+import tarfile
+from io import BytesIO
+from pathlib import Path
+
+import pytest
+
+from tests.ports import RESERVED
+
+ROOT = Path(__file__).resolve().parents[2]
+PRODUCT = ("node_runtime", "votesync_cli", "templates")
+
+
+def code_of(version: str, place: Path) -> Path:
+    """The code as it was released; skips the test where the history is missing."""
+    packed = subprocess.run(["git", "archive", version, *PRODUCT], cwd=ROOT, capture_output=True, check=False)
+    if packed.returncode:
+        pytest.skip(f"this copy of the project has no history back to {version}")
+    with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
+        archive.extractall(place, filter="data")
+    # These versions do not see the ports that today's has reserved for other tests, so they begin their search elsewhere.
+    for path in (place / "votesync_cli" / "engines").rglob("*.py"):
+        path.write_bytes(path.read_bytes().replace(b"candidates = range(port,", b"candidates = range(%d," % RESERVED.start))
+    return place
