@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from votesync_cli.app import app
+from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, shown
 from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, Step
 
@@ -45,3 +46,10 @@ def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name: str) -> None:
         assert max(map(len, lines)) <= WIDTH
         pasted = "\n".join(lines).removeprefix("$ ").replace("\\\n", "")
         assert shlex.split(pasted) == shlex.split(step.command)
+
+
+def test_the_grep_for_windows_counts_cuts_and_shows_the_line_before():
+    text = "one\na big side\ntwo\na small side, aside\n"
+    assert grep("-c", "side", text) == ["2"]
+    assert grep("-o", "b.* side", text) == ["big side"]
+    assert grep("-B", "big", text) == ["one\na big side"]

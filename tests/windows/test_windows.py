@@ -44,19 +44,18 @@ SESSION: list[tuple[list[str], str]] = [
 ]
 
 
-@pytest.fixture(scope="module")
-def said(base_image: str, tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Mapping[str, Any]]:
-    """What each verb answered, all run in one process; the first answer of a verb that was called twice."""
+def on_windows(session, base_image, directory):
+    """What each of these commands answers, all run in one process."""
     if not (HOME / "ready").exists() or shutil.which("wine") is None:
         pytest.skip(f"there is no Python for Windows in {HOME}: bash tests/windows/make.sh says what it needs")
     if not Path(ENGINE).exists():
         pytest.skip(f"the Docker Engine is not at {ENGINE}")
-    directory = tmp_path_factory.mktemp("windows")
     name = f"vst{os.getpid()}-windows"
     todo = directory / "todo.json"
-    todo.write_text(json.dumps(SESSION), encoding="utf-8")
+    todo.write_text(json.dumps(session), encoding="utf-8")
     with desktop() as engine:
         here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
+        here["TMPDIR"] = f"Z:{directory}"  # the only drive that the engine sees
         project = {"DOCKER_HOST": engine, "COMPOSE_PROJECT_NAME": name, "VOTESYNC_BASE_IMAGE": base_image}
         try:
             done = subprocess.run(
@@ -71,23 +70,46 @@ def said(base_image: str, tmp_path_factory: pytest.TempPathFactory) -> Mapping[s
         finally:
             wipe(name)
     answers = [json.loads(line) for line in done.stdout.splitlines() if line.startswith(b"{")]
-    assert len(answers) == len(SESSION), (done.stdout[-2000:], done.stderr[-2000:])
+    assert len(answers) == len(session), (done.stdout[-2000:], done.stderr[-2000:])
+    return answers
+
+
+@pytest.fixture(scope="module")
+def answers(base_image, tmp_path_factory):
+    """The answers to SESSION, by their first two words."""
+    directory = tmp_path_factory.mktemp("windows")
+    answers = on_windows(SESSION, base_image, directory)
     return {" ".join(answer["words"][:2]): answer for answer in reversed(answers)} | {"directory": {"path": directory}}
 
 
-def test_every_verb_works_except_for_the_local_engine(said: Mapping[str, Mapping[str, Any]]) -> None:
-    answers = [answer for answer in said.values() if "words" in answer]
-    failed = [answer for answer in answers if answer["code"] and answer["words"] != ["up", "--engine", "local"]]
+def test_every_verb_works_except_for_the_local_engine(answers: Mapping[str, Mapping[str, Any]]) -> None:
+    failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] != ["up", "--engine", "local"]]
     assert not failed, failed
-    assert "The local engine needs Linux, macOS or WSL." in said["up --engine"]["err"]
-    assert "passes 11 rules" in said["verify"]["out"]
+    assert "The local engine needs Linux, macOS or WSL." in answers["up --engine"]["err"]
+    assert "passes 11 rules" in answers["verify"]["out"]
 
 
-def test_texts_and_files_are_those_of_any_other_system(said: Mapping[str, Mapping[str, Any]]) -> None:
-    texts = [json.loads(line)["text"] for line in said["file --json"]["out"].splitlines()]
+def test_texts_and_files_are_those_of_any_other_system(answers: Mapping[str, Mapping[str, Any]]) -> None:
+    texts = [json.loads(line)["text"] for line in answers["file --json"]["out"].splitlines()]
     assert any(text.endswith(f"message: {TEXT}") for text in texts), texts
     assert any(text.endswith("message: from a pipe") for text in texts), texts
-    directory = said["directory"]["path"]
+    directory = answers["directory"]["path"]
     assert b"\r" not in (directory / "compose.yml").read_bytes()
-    assert re.search(r"3 +docker +kept", said["runs"]["out"]), said["runs"]
+    assert re.search(r"3 +docker +kept", answers["runs"]["out"]), answers["runs"]
     assert not (directory / "shared_data" / "output.txt").read_bytes().count(b"\r")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "result"),
+    [
+        ("demo vote", " 11 rules ("),
+        ("grade --scenario dead-node --seed 1", "breaks 0"),
+        (r"compare .\central_lock.py --nodes 3 --messages 5 --scenario one-client", "survives survives"),
+    ],
+)
+def test_demo_grade_and_compare_run_in_containers(command, result, base_image, tmp_path):
+    shutil.copy(ROOT / "examples" / "nodes" / "central_lock.py", tmp_path)
+    (answer,) = on_windows([(command.split(), "")], base_image, tmp_path)
+    assert answer["code"] == 0, answer["out"] + answer["err"]
+    assert result in " ".join(answer["out"].split()), answer["out"] + answer["err"]

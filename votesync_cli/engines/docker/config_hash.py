@@ -19,7 +19,8 @@ def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
 
     compose v1 hashes the image's id too, so ask after the image was built.
     """
-    project_options = ("-p", project.name, "-f", str(project.file), "--project-directory", str(project.directory))
+    files = [word for file in project.files for word in ("-f", str(file))]
+    project_options = ("-p", project.name, *files, "--project-directory", str(project.directory))
     answers = [_ask((*compose, *project_options)) for compose in COMPOSES]
     return [hashes for hashes in answers if hashes]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 import shlex
 from collections.abc import Sequence
@@ -19,7 +20,7 @@ def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
     found = {OWN.name: OWN}
     for node in nodes:
         is_file = node.endswith(".py") and Path(node).is_file()
-        words = ["python", node] if is_file else shlex.split(node)
+        words = ["python", node] if is_file else shlex.split(node.replace(os.sep, "/"))
         program = Path(next((word for word in words if word.endswith(".py")), words[-1]))
         name = program.stem
         while name in found:

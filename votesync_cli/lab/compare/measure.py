@@ -8,6 +8,7 @@ from votesync_cli.insight.numbers import evenness, spread
 from votesync_cli.insight.report.clients import OrderReader, clients
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
+from votesync_cli.lab.testbed import trial_cluster
 from votesync_cli.runs.case import Case, Overrides
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
@@ -16,12 +17,12 @@ PATIENCE = 10.0  # seconds for entries that were acknowledged to be written: som
 LOOK = 0.05  # seconds between two looks
 
 
-def measure(contender: Contender, nodes: int, messages: int) -> Cost:
+def measure(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
     """What an entry costs while a client at each node sends `messages`, one at a time.
 
     Raises: TimedOut if they are not all acknowledged.
     """
-    with Cluster(nodes, node=contender.node) as cluster:
+    with trial_cluster(nodes, contender.node, engine) as cluster:
         before = _sent(cluster)
         with cluster.load(nodes, messages) as load:
             pass

@@ -20,8 +20,8 @@ from votesync_cli.lab.compare.measure import measure
 from votesync_cli.lab.compare.results import Column, Comparison, Contender, Cost
 from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.judge import Grade
+from votesync_cli.lab.grade.play import play
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.lab.grade.verb import play
 from votesync_cli.progress import say, told_to
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
@@ -61,8 +61,8 @@ def compare(
 ) -> Comparison:
     """Compare nodes of your own with votesync's: what an entry costs, how long clients wait, and what each node survives.
 
-    Every node gets the same load, and plays the same scenarios of `votesync grade`, on clusters of local processes that are
-    removed afterwards. With five programs, it takes about four minutes.
+    Every node gets the same load, and plays the same scenarios of `votesync grade`, on clusters of local processes
+    (containers on Windows, or with --engine docker). With five programs, it takes about four minutes.
 
     Examples:
       votesync compare examples/nodes/*.py
@@ -71,8 +71,8 @@ def compare(
     names = scenario or SHOWN
     check_known("scenario", names, SCENARIOS)
     found = contenders(programs)
-    costs = [_measured(one, nodes, messages) for one in found]
-    result = Comparison(nodes, messages, tuple(map(Column, found, costs, _played(found, names))))
+    costs = [_measured(one, nodes, messages, common.engine) for one in found]
+    result = Comparison(nodes, messages, tuple(map(Column, found, costs, _played(found, names, common.engine))))
     if html is not None:
         template, style = (template_file(name).read_text(encoding="utf-8") for name in ("compare.html.j2", "report.css"))
         project_files.write_file(html, page.html(result, template, style))
@@ -80,29 +80,29 @@ def compare(
     return result
 
 
-def _measured(contender: Contender, nodes: int, messages: int) -> Cost:
+def _measured(contender: Contender, nodes: int, messages: int, engine: str | None) -> Cost:
     """One program at a time, since it is timed."""
     say(f"Measuring {contender.name}.")
     try:
-        return measure(contender, nodes, messages)
+        return measure(contender, nodes, messages, engine)
     except TimedOut:
         say(f"{contender.name} stopped: not all messages were acknowledged.")
         return Cost(0)
 
 
-def _played(found: Sequence[Contender], names: Sequence[str]) -> Iterator[tuple[Played, ...]]:
+def _played(found: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
     """The scenarios of each program, many at once, since they mostly wait."""
     say(f"Playing {', '.join(names)}.")
     over = threading.Event()
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        tasks = [[pool.submit(_play, one, name, over) for name in names] for one in found]
+        tasks = [[pool.submit(_play, one, name, engine, over) for name in names] for one in found]
         try:
             yield from (tuple(task.result() for task in those) for those in tasks)
         finally:
             over.set()  # after Ctrl-C, only what is being played ends in order
 
 
-def _play(contender: Contender, name: str, over: threading.Event) -> Played:
+def _play(contender: Contender, name: str, engine: str | None, over: threading.Event) -> Played:
     """The first run of a scenario that breaks a promise, or the last one; without findings where this node cannot play it."""
     played = Played(name, 1, ())
     try:
@@ -110,7 +110,7 @@ def _play(contender: Contender, name: str, over: threading.Event) -> Played:
             if over.is_set():
                 break
             with told_to(lambda _: None):
-                played, _ = play(contender.node, name, seed)
+                played, _ = play(contender.node, name, seed, engine)
             if any(finding.grade is Grade.BROKEN for finding in played.findings):
                 break
     except VotesyncError as error:

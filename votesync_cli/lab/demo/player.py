@@ -16,7 +16,7 @@ from typing import Any
 from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
-from votesync_cli.lab.demo.process import Command, Main
+from votesync_cli.lab.demo.process import Command
 from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, Step
 from votesync_cli.views.terminal import console, painted
 
@@ -28,15 +28,14 @@ HINTS = re.compile(r"(?m)^(Next:|  votesync |All \d+ clients have finished).*\n"
 
 
 class Player:
-    """`main` runs `votesync`, here in `directory`. `pauses`: somebody presses Enter before each command.
+    """Commands run in `directory`. `pauses`: somebody presses Enter before each command.
 
     `is_up`: there is a cluster to be removed. `rows` has a row for each step, for `--json`.
     """
 
-    def __init__(self, common: Common, main: Main, directory: Path, *, pauses: bool) -> None:
+    def __init__(self, common: Common, directory: Path, *, pauses: bool) -> None:
         self.is_up = False
         self.rows: list[dict[str, Any]] = []
-        self._main = main
         self._directory = directory
         self._pauses = pauses
         self._silent = common.json
@@ -66,13 +65,10 @@ class Player:
         try:
             with contextlib.suppress(OSError):
                 self._say("", f"$ {line}" if shown else "Removing the cluster …")
-            command = Command(line, self._directory, self._main)
-            while command.code is None:
-                command.lines(0.1)
-            command.end()
+            command = Command(line, self._directory).finish()
             with contextlib.suppress(OSError):
                 if shown or command.code:
-                    told = [text for text in command.said.splitlines() if not text.startswith("Removing ")]
+                    told = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
                     self._say(*told)
         finally:
             for number, handler in zip(platform.ENDINGS, before, strict=True):
@@ -83,7 +79,7 @@ class Player:
         self._say("", *textwrap.wrap(step.words, WIDTH, initial_indent=f"{place}  ", subsequent_indent=lead))
         look = textwrap.wrap(f"Look: {step.look}", WIDTH, initial_indent=lead, subsequent_indent=lead)
         self._say(*look, style="event")
-        if self._pauses:
+        if self._pauses and platform.IS_POSIX:
             import termios
 
             termios.tcflush(sys.stdin, termios.TCIFLUSH)  # an Enter from before is not meant for this step
@@ -102,16 +98,16 @@ class Player:
             commands: list[Command] = []
 
             def begin(line: str) -> Command:
-                commands.append(Command(line, self._directory, self._main))
+                commands.append(Command(line, self._directory))
                 running.callback(self._end, commands[-1])
                 return commands[-1]
 
             def seen() -> str:
-                return " ".join("".join(command.said for command in commands).split())  # a terminal breaks lines
+                return " ".join("".join(command.output for command in commands).split())  # a terminal breaks lines
 
             if step.live:
                 votes = begin("votesync tail -n 3")
-                self._relay(commands, lambda: votes.said != "" or votes.code is not None)
+                self._relay(commands, lambda: votes.output != "" or votes.code is not None)
             command = begin(step.command)
             self._relay(commands, lambda: command.code is not None)
             if command.code != step.code:
@@ -148,11 +144,8 @@ class Player:
         """
         until = time.monotonic() + PATIENCE
         while time.monotonic() < until:
-            command = Command("votesync status --json", self._directory, self._main)
-            while command.code is None:
-                command.lines(0.05)
-            command.end()
-            rows = [json.loads(line) for line in command.said.splitlines() if line.startswith("{")]
+            command = Command("votesync status --json", self._directory).finish()
+            rows = [json.loads(line) for line in command.output.splitlines() if line.startswith("{")]
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
             if len(leaders) == 1:
                 return {seat: (leaders[0] + place) % len(rows) for place, seat in enumerate(SEATS)}

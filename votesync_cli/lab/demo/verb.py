@@ -17,10 +17,9 @@ import typer
 
 from node_runtime import platform
 from votesync_cli import completions
-from votesync_cli.app import app
 from votesync_cli.common import Common
 from votesync_cli.engines.choice import DOCKER_ANSWERS_WITHIN
-from votesync_cli.errors import EnvironmentFault, Interrupted, VotesyncError
+from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.progress import say
@@ -45,7 +44,7 @@ def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, 
     """Show a vote, a dead leader or a split brain to a class, step by step, on a real cluster that is removed at the end.
 
     Each step says what is about to happen, and which command does it. Press Enter to run it. The cluster runs as local
-    processes unless --engine says otherwise, and disturbs no other one.
+    processes (on Windows: containers) unless --engine says otherwise, and disturbs no other one.
 
     Examples:
       votesync demo                     list the scenarios
@@ -67,8 +66,6 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
 
     Raises: VotesyncError where a step fails, Interrupted. The cluster is gone by then.
     """
-    if not platform.IS_POSIX:
-        raise EnvironmentFault("The scenarios need Linux, macOS or WSL.", "docs/TOUR.md lists their commands.")
     from votesync_cli.lab.demo.player import Player
 
     _settle_environment(common)
@@ -77,7 +74,7 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
     engine = _engine(common)
     with _place(kept) as directory:
         pauses = not auto and not common.json and sys.stdin.isatty() and sys.stdout.isatty()
-        player = Player(common, lambda words: app(words, prog_name="votesync"), directory, pauses=pauses)
+        player = Player(common, directory, pauses=pauses)
         try:
             player.play(names, engine, fresh=kept is not None)
         except KeyboardInterrupt:
@@ -111,6 +108,8 @@ def _place(kept: Path | None) -> Iterator[Path]:
 
 def _engine(common: Common) -> str:
     """The engine to play on. `auto` is docker if it can start at once, without pulling an image."""
+    if not platform.IS_POSIX and common.engine in {None, "auto"}:
+        return "docker"
     if common.engine != "auto":
         return common.engine or "local"
     from votesync_cli.engines.docker.engine import DockerEngine
@@ -136,9 +135,9 @@ def _next(name: str, engine: str | None) -> str:
 def _kept(directory: Path, after: str) -> tuple[str, ...]:
     """Where the result is, and what to try next; the lines can be pasted."""
     program = Path(sys.executable).with_name("votesync")
-    is_found = shutil.which("votesync") == str(program)
+    is_found = not platform.IS_POSIX or shutil.which("votesync") == str(program)
     lines = [
-        *([] if directory == Path.cwd() else [f"cd {shlex.quote(str(directory))}"]),
+        *([] if directory == Path.cwd() else [f"cd {platform.quoted(str(directory))}"]),
         *([] if is_found else [f"export PATH={shlex.quote(str(program.parent))}:$PATH"]),
         "votesync verify --self-test              # damage copies of the file and see what catches each",
         "votesync up --messages 2000 --rate 20    # the same five nodes go on where they stopped",

@@ -3,51 +3,26 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
-from typing import Protocol
 
 from node_runtime.client.history import History, now_mono
-from node_runtime.protocol.config import Address
+from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.clients import Client
 from votesync_cli.lab.grade.crowd import Crowd
+from votesync_cli.lab.grade.judge import judge
 from votesync_cli.lab.grade.reader import FileReader
-from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
+from votesync_cli.lab.grade.scenarios import SCENARIOS, SEATS, Phase
+from votesync_cli.lab.grade.stage import Stage
 from votesync_cli.lab.grade.trial import Awaited, Fault, Message, Trial, blocks_of
-from votesync_cli.verify.verdict import Report
+from votesync_cli.lab.testbed import trial_cluster
 
 PATIENCE = 10.0  # seconds without any answer until the clients give up
 MOST_LAG = 60.0  # seconds more, at most, in which the nodes wait for a processor: a slow machine is not their fault
 LULL = 1.0  # seconds that clients try while nobody has to answer
 POLL = 0.01
 ENDS = {"heal": ("partition", "cut", "delay", "drop", "dup", "reorder"), "start": ("kill", "fill-disk"), "unpause": ("pause",)}
-
-
-class Stage(Protocol):
-    """The cluster that a scenario is played on."""
-
-    output: Path
-    addresses: Mapping[int, Address]
-
-    def do(self, fault: str) -> str:
-        """Do something to the cluster, in the words of the command line; what was done, or "" if it had no effect.
-
-        Raises: VotesyncError.
-        """
-        ...
-
-    def talk(self) -> int:
-        """How many messages the nodes have sent each other; it never stands still where nobody counts them."""
-        ...
-
-    def lag(self) -> float:
-        """How many seconds the nodes have waited for a processor until now."""
-        ...
-
-    def verify(self) -> Report:
-        """Check the file. Raises: VotesyncError."""
-        ...
 
 
 class Player:
@@ -149,3 +124,35 @@ class Player:
                 self._faults = [replace(fault, ended=now_mono()) if fault in over else fault for fault in self._faults]
             else:
                 self._faults.append(Fault(verb, done or words, began, hit=bool(done)))
+
+
+def play(command: str | None, name: str, seed: int, engine: str | None) -> tuple[Played, bool]:
+    """Play one scenario on a cluster of its own; its findings, and whether somebody waited for an answer in vain.
+
+    Raises: VotesyncError.
+    """
+    began, attempts = time.monotonic(), 3
+    while True:
+        try:
+            trial = _try(command, name, seed, engine)
+            break
+        except EnvironmentFault:  # such as a port that was taken while its node was down: that tells nothing of the node
+            attempts -= 1
+            if not attempts:
+                raise
+    is_stuck = bool(trial.problem) or any(awaited.late for awaited in trial.awaited)
+    return Played(name, seed, judge(trial), time.monotonic() - began), is_stuck
+
+
+def _try(command: str | None, name: str, seed: int, engine: str | None) -> Trial:
+    cluster = trial_cluster(len(SEATS), command, engine)
+    try:
+        cluster.up()
+    except VotesyncError as error:
+        if command is None or isinstance(error, EnvironmentFault | UsageError):
+            raise
+        return Trial(name, seed, problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
+    try:
+        return Player(name, seed, Stage(cluster, seed)).play()
+    finally:
+        cluster.close(keep=False)

@@ -72,7 +72,7 @@ class Stage:
     def _nodes(self) -> Sequence[Mapping[str, Any]]:
         """The nodes as they are now."""
         found = [row for row in self._cluster.ps() if row["role"] == "node"]
-        self._pids = [row["pid"] for row in found if row["pid"] is not None]
+        self._pids = [row["pid"] for row in found if row["pid"] is not None and row["engine"] == "local"]
         return found
 
     def _writer(self) -> int:
@@ -82,7 +82,7 @@ class Stage:
 
     def _fill_disk(self, room: int) -> str:
         """Let no node write further than `room` bytes behind the end of the shared file, as on a disk that is full then."""
-        if sys.platform != "linux":
+        if sys.platform != "linux" or not self._pids:
             return ""
         import resource
 

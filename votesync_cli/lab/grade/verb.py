@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shlex
 import threading
-import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -17,15 +16,11 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.flags import check_known
-from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.grade.card import Card, Played
-from votesync_cli.lab.grade.judge import Grade, judge
-from votesync_cli.lab.grade.play import Player
-from votesync_cli.lab.grade.scenarios import SCENARIOS, SEATS, chosen
-from votesync_cli.lab.grade.stage import Stage
-from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.lab.grade.judge import Grade
+from votesync_cli.lab.grade.play import play
+from votesync_cli.lab.grade.scenarios import SCENARIOS, chosen
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
 
@@ -64,7 +59,8 @@ def grade(
 ) -> Card:
     """Grade a node: play scenarios from calm to cruel, and tell which promises it keeps, and what breaks the others.
 
-    Each run is a new cluster of three local processes. The exit code is 1 if a promise is broken.
+    Each run is a new cluster of three local processes (containers on Windows, or with --engine docker).
+    The exit code is 1 if a promise is broken.
 
     Examples:
       votesync grade python my_node.py --only calm    for the first evening
@@ -75,13 +71,13 @@ def grade(
     check_known("scenario", names, SCENARIOS)
     runs = [(name, [choice.seed] if choice.seed else range(1, SCENARIOS[name].seeds + 1)) for name in names]
     command = node[0] if node and len(node) == 1 else shlex.join(node or ()) or None
-    card = Card(command, tuple(play_all(command, runs)))
+    card = Card(command, tuple(play_all(command, runs, common.engine)))
     if junit is not None:
         write_file(junit, card.junit())
     return card
 
 
-def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]]) -> list[Played]:
+def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]], engine: str | None) -> list[Played]:
     """Play scenarios with these seeds, as many at a time as there are processors. Progress goes to stderr.
 
     Raises: VotesyncError.
@@ -92,7 +88,7 @@ def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]]) -> 
         for place, seed in enumerate(seeds, 1):
             if stop.is_set():
                 return
-            played, is_stuck = play(command, name, seed)
+            played, is_stuck = play(command, name, seed, engine)
             broken = [finding.promise for finding in played.findings if finding.grade is Grade.BROKEN]
             became = f"breaks {', '.join(broken)}" if broken else "ok"
             say(f"{next(done):>3} of {of}  {name}, seed {seed}: {became}")
@@ -108,35 +104,3 @@ def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]]) -> 
             return [played for one in running for played in one.result()]
         finally:
             stop.set()
-
-
-def play(command: str | None, name: str, seed: int) -> tuple[Played, bool]:
-    """Play one scenario on a cluster of its own; its findings, and whether somebody waited for an answer in vain.
-
-    Raises: VotesyncError.
-    """
-    began, attempts = time.monotonic(), 3
-    while True:
-        try:
-            trial = _try(command, name, seed)
-            break
-        except EnvironmentFault:  # such as a port that was taken while its node was down: that tells nothing of the node
-            attempts -= 1
-            if not attempts:
-                raise
-    is_stuck = bool(trial.problem) or any(awaited.late for awaited in trial.awaited)
-    return Played(name, seed, judge(trial), time.monotonic() - began), is_stuck
-
-
-def _try(command: str | None, name: str, seed: int) -> Trial:
-    cluster = Cluster(len(SEATS), command)
-    try:
-        cluster.up()
-    except VotesyncError as error:
-        if command is None or isinstance(error, EnvironmentFault | UsageError):
-            raise
-        return Trial(name, seed, problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
-    try:
-        return Player(name, seed, Stage(cluster, seed)).play()
-    finally:
-        cluster.close(keep=False)

@@ -1,0 +1,17 @@
+"""The three forms of `grep` that scenarios use, for Windows, which has none: `-c`, `-o` and `-B 1`."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+
+def grep(option: str, pattern: str, text: str) -> list[str]:
+    """The lines that grep would print."""
+    matches = re.findall({"-o": pattern, "-c": f".*{pattern}.*", "-B": f".*\n.*{pattern}.*"}[option], text)
+    return [str(len(matches))] if option == "-c" else matches
+
+
+if __name__ == "__main__":
+    sys.stdout.writelines(f"{line}\n" for line in grep(sys.argv[1], sys.argv[-2], Path(sys.argv[-1]).read_text("utf-8")))
