@@ -74,7 +74,7 @@ SYNONYMS = {
 }
 
 
-def meant(word: str) -> str:
+def suggest_verb(word: str) -> str:
     """The verb that `word` probably stands for; empty if none is similar."""
     word = word.lower()
     if word in SYNONYMS or word in VERBS:
@@ -93,20 +93,20 @@ class RootGroup(VerbGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the verb that is called, or suggest one."""
         if args[0] not in VERBS and not args[0].startswith("-") and not ctx.resilient_parsing:
-            suggestion = f" Did you mean 'votesync {meant(args[0])}'?" if meant(args[0]) else ""
+            suggestion = f" Did you mean 'votesync {suggest_verb(args[0])}'?" if suggest_verb(args[0]) else ""
             ctx.fail(f"{args[0]!r} is not a votesync command.{suggestion}")
         name, command, rest = super().resolve_command(ctx, args)
-        return name, command and load(str(name)), rest
+        return name, command and load_verb(str(name)), rest
 
 
-def load(name: str) -> Any:
+def load_verb(name: str) -> Any:
     """Import a verb."""
-    found = getattr(importlib.import_module(f"votesync_cli.{VERBS[name][0]}"), name)
-    if not isinstance(found, Verbs):
+    verb = getattr(importlib.import_module(f"votesync_cli.{VERBS[name][0]}"), name)
+    if not isinstance(verb, Verbs):
         single = Verbs()
-        single.verb(name)(found)
-        found = single
-    return typer.main.get_command(found)
+        single.verb(name)(verb)
+        verb = single
+    return typer.main.get_command(verb)
 
 
 app = Verbs(RootGroup, no_args_is_help=True, context_settings={"help_option_names": ["-h", "--help"], "obj": Common()})

@@ -22,21 +22,21 @@ _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
 Completer = Callable[[typer.Context, str], list[str]]
 
 
-def listed(*known: str) -> Completer:
+def listed(*choices: str) -> Completer:
     """Offers these words, in a list with commas too: `kill,pa` becomes `kill,pause`."""
 
     def offered(ctx: typer.Context, incomplete: str) -> list[str]:
         done, comma, last = incomplete.rpartition(",")
-        return [f"{done}{comma}{word}" for word in _beginning(known, last) if word not in done.split(",")]
+        return [f"{done}{comma}{word}" for word in _beginning(choices, last) if word not in done.split(",")]
 
     return offered
 
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
     """A node's id, its service or its role."""
-    found = [name for name in _services(ctx) if not name.startswith("client_")]
+    services = [name for name in _services(ctx) if not name.startswith("client_")]
     roles = (role for role in ROLES if role != "holder")
-    return _beginning([*map(str, range(len(found))), *roles, *found], incomplete)
+    return _beginning([*map(str, range(len(services))), *roles, *services], incomplete)
 
 
 def runs(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -48,8 +48,8 @@ def runs(ctx: typer.Context, incomplete: str) -> list[str]:
     return _beginning(sorted({"latest", *names} if names else names, reverse=True), incomplete)
 
 
-def _beginning(known: Iterable[str], incomplete: str) -> list[str]:
-    return [word for word in known if word.startswith(incomplete)]
+def _beginning(choices: Iterable[str], incomplete: str) -> list[str]:
+    return [word for word in choices if word.startswith(incomplete)]
 
 
 def _services(ctx: typer.Context) -> list[str]:
@@ -60,8 +60,8 @@ def _services(ctx: typer.Context) -> list[str]:
     except OSError:
         return []
     section = re.search(r"(?m)^services:[ \t]*(?:#.*)?\n((?:[ \t#].*\n|\n)*)", text + "\n")
-    found = _SERVICE.findall(section[1]) if section is not None else []
-    return [name for indent, name in found if indent == found[0][0]]
+    names = _SERVICE.findall(section[1]) if section is not None else []
+    return [name for indent, name in names if indent == names[0][0]]
 
 
 def _compose_file(ctx: typer.Context) -> Path:

@@ -67,19 +67,19 @@ class Interrupted(VotesyncError):
     exit_code = 130
 
 
-def nearest(word: str, known: Iterable[str]) -> str:
+def nearest(word: str, choices: Iterable[str]) -> str:
     """The known word that was probably meant; empty if none is similar."""
-    return next(iter(get_close_matches(word.lower(), list(known), n=1)), "")
+    return next(iter(get_close_matches(word.lower(), list(choices), n=1)), "")
 
 
-def check_format(what: str, number: object, known: int) -> None:
+def check_format(what: str, number: object, newest: int) -> None:
     """Check the number of a stored format, before anything else is read.
 
     Raises: EnvironmentFault where a later version of votesync wrote it.
     """
-    if isinstance(number, int) and number > known:
+    if isinstance(number, int) and number > newest:
         raise EnvironmentFault(
-            f"{what} was written by a newer votesync (format {number}; this one reads up to {known}).", "Update this votesync."
+            f"{what} was written by a newer votesync (format {number}; this one reads up to {newest}).", "Update this votesync."
         )
 
 

@@ -59,14 +59,14 @@ def program(command: str | None) -> str | None:
     return command
 
 
-def check_known(what: str, names: Iterable[str], known: Collection[str]) -> None:
+def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> None:
     """Check names that were typed.
 
     Raises: UsageError for the first one that does not exist, with the nearest one that does.
     """
     for name in names:
-        if name not in known:
-            raise UsageError(f"There is no {what} {name!r}.", f"Choose {nearest(name, known) or ', '.join(known)}.")
+        if name not in choices:
+            raise UsageError(f"There is no {what} {name!r}.", f"Choose {nearest(name, choices) or ', '.join(choices)}.")
 
 
 NodesArgument = Annotated[

@@ -112,7 +112,7 @@ class VerbGroup(TyperGroup):
         try:
             return super().main(*args, **settings)
         except VotesyncError as error:
-            sys.exit(report(error))
+            sys.exit(print_error(error))
         except Exception as error:  # noqa: BLE001  # the last resort: nobody wants a traceback on the screen
             sys.exit(_crashed(error))
 
@@ -206,7 +206,7 @@ def _print(result: Any, common: Common) -> int:
     return int(result.exit_code)
 
 
-def report(error: VotesyncError) -> int:
+def print_error(error: VotesyncError) -> int:
     """Print an error and its hint. Returns the exit code."""
     sys.stderr.write(f"votesync: {error.message}\n{error.hint}\n" if error.hint else f"votesync: {error.message}\n")
     return error.exit_code
@@ -220,17 +220,19 @@ def _crashed(error: Exception) -> int:
             return 130
         cause = cause.__cause__ or cause.__context__
     if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
-        return report(
+        return print_error(
             EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
         )
     if isinstance(error, FileNotFoundError) and _is_nowhere():
-        return report(EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~"))
+        return print_error(EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~"))
     if isinstance(error, FileNotFoundError) and error.filename:
-        return report(
+        return print_error(
             EnvironmentFault(f"There is no {error.filename}.", "Check its name, or start a cluster with `votesync up`.")
         )
     if isinstance(error, OSError) and error.filename:
-        return report(EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions."))
+        return print_error(
+            EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions.")
+        )
     with tempfile.NamedTemporaryFile("w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8") as kept:
         traceback.print_exception(error, file=kept)
     what = "".join(traceback.format_exception_only(error)).strip()

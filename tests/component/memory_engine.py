@@ -1,124 +1,123 @@
 """An engine that keeps its services in memory and fails on request."""
 
-from __future__ import annotations
+from dataclasses import replace
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-
-from votesync_cli.engines.base import Finished, LogLine, Observed, Progress, Sieve
+from node_runtime.net.faults import FaultPanel, LinkFaults
+from votesync_cli.engines.base import Engine, LogLine, Observed
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.compose_file import ComposeProject, Service
 
 
-class MemoryEngine:
-    """`calls` lists what changed something; `faults` maps such a call (`create client_1`) to what is to be raised."""
+class MemoryEngine(Engine):
+    """Starts with the services in `running`. Its nodes take faults with the code of real ones, and follow `leader`.
+
+    `calls` lists what changed something; `faults` maps such a call (`create client_1`) to what is to be raised. `asked` has the
+    requests about faults that reached a node, and `status` further fields of every node's status.
+    """
 
     name = "memory"
 
-    def __init__(self) -> None:
-        self.services: dict[str, Observed] = {}
-        self.calls: list[str] = []
-        self.faults: dict[str, BaseException] = {}
-        self.prepared = False
-        self.formed = True
-        self.after_create: Callable[[Service], Observed] | None = None
+    def __init__(self, project=None, running=(), leader=0, **status):
+        self.services, self.faults, self.links, self.panels = {}, {}, {}, {}
+        self.calls, self.asked = [], []
+        self.leader, self.status = leader, status
+        self.prepared, self.after_create, self.lines = False, None, 20
+        for service in running:
+            self.create(project, service)
+        self.calls.clear()
 
-    def _call(self, verb: str, name: str) -> None:
-        call = f"{verb} {name}"
-        self.calls.append(call)
+    def _call(self, verb, name, state=None, exit_code=None):
+        self.calls.append(call := f"{verb} {name}")
         if call in self.faults:
             raise self.faults[call]
+        if state is not None:
+            self.services[name] = replace(self.services[name], state=state, exit_code=exit_code)
 
-    def _state(self, name: str, state: str, code: int | None = None) -> None:
-        old = self.services[name]
-        self.services[name] = Observed(name, old.role, old.id, state, config_hash=old.config_hash, exit_code=code)
-
-    def close(self) -> None:
-        """Nothing is held."""
-
-    def prepare(self, project: ComposeProject, progress: Progress) -> None:
+    def prepare(self, project, progress):
         self._call("prepare", project.name)
         self.prepared = True
 
-    def create(self, project: ComposeProject, service: Service) -> None:
-        self.services[service.name] = Observed(
-            service.name, service.role, service.id, "running", config_hash=service.config_hash
-        )
-        if self.after_create is not None:
-            self.services[service.name] = self.after_create(service)
-        self._call("create", service.name)
+    def create(self, project, service):
+        name, nodes = service.name, range(len(project.nodes))
+        observed = Observed(name, service.role, service.id, "running", config_hash=service.config_hash)
+        self.services[name] = self.after_create(service) if self.after_create else observed
+        if service.role == "node":
+            self.links[name] = LinkFaults(service.id, nodes)
+            self.panels[name] = FaultPanel(self.links[name], nodes, allowed=True, disturb=lambda _: None)
+        self._call("create", name)
 
-    def start(self, project: ComposeProject, name: str) -> None:
-        self._call("start", name)
-        self._state(name, "running")
+    def start(self, project, name):
+        self._call("start", name, "running")
 
-    def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
-        self._call("stop", name)
-        self._state(name, "exited", 0)
+    def stop(self, project, name, timeout=10.0):
+        self._call("stop", name, "exited", 0)
 
-    def kill(self, project: ComposeProject, name: str) -> None:
-        self._call("kill", name)
-        self._state(name, "exited", 137)
+    def kill(self, project, name):
+        self._call("kill", name, "exited", 137)
 
-    def pause(self, project: ComposeProject, name: str) -> None:
-        self._call("pause", name)
-        self._state(name, "paused")
+    def pause(self, project, name):
+        self._call("pause", name, "paused")
 
-    def unpause(self, project: ComposeProject, name: str) -> None:
-        self._call("unpause", name)
-        self._state(name, "running")
+    def unpause(self, project, name):
+        self._call("unpause", name, "running")
 
-    def remove(self, project: ComposeProject, name: str) -> None:
+    def remove(self, project, name):
         self._call("remove", name)
         self.services.pop(name, None)
 
-    def homes(self, project: ComposeProject) -> Mapping[str, str]:
-        return {}
-
-    def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+    def discard(self, project, names=None):
         self._call("discard", project.name)
         return ()
 
-    def teardown(self, project: ComposeProject) -> Sequence[str]:
+    def teardown(self, project):
         self._call("teardown", project.name)
         self.prepared = False
         return []
 
-    def fetch(self, project: ComposeProject) -> Sequence[str]:
+    def fetch(self, project):
         self._call("fetch", project.name)
         return ()
 
-    def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
-        return b""
-
-    def observe(self, project: ComposeProject) -> Sequence[Observed]:
+    def observe(self, project):
         return list(self.services.values())
 
-    def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
-    ) -> Iterator[LogLine]:
-        for name in names:
-            yield from (LogLine(name, f"line {number} of {name}") for number in range(20))
+    def logs(self, project, names, *, follow, since, sieve=None):
+        return (LogLine(name, f"line {number} of {name}") for name in names for number in range(self.lines))
 
-    def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
+    def last_lines(self, project, name, count):
         return [line.line for line in self.logs(project, [name], follow=False, since=None)][-count:]
 
-    def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        for line in self.logs(project, [name], follow=False, since=None):
-            yield line.line.encode() + b"\n"
+    def raw_log(self, project, name):
+        return (line.line.encode() + b"\n" for line in self.logs(project, [name], follow=False, since=None))
 
-    def run(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> Finished:
+    def run(self, project, name, command, stdin=b"", timeout=10.0):
         raise CommandFailed(f"{name} runs nothing.", "It is in memory only.")
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        if self.services[name].state != "running":
-            raise CommandFailed(f"{name} does not run.", "Start it.")
-        peers = {str(node.id): {"connected": self.formed} for node in project.nodes if node.name != name}
-        return {"leader": 0 if self.formed else None, "healthy": self.formed, "peers": peers}
+    def admin(self, project, name, request, timeout=5.0):
+        running = {node.service: node.id for node in self.observe(project) if (node.role, node.state) == ("node", "running")}
+        if name not in running:
+            raise CommandFailed(f"{name} is not running.", "Start it.")
+        if request["op"] == "lead":
+            self.leader = request["node"]
+            self._call("lead", self.leader)
+            return {"ok": True}
+        if request["op"] != "status":
+            self.asked.append((name, request))
+            return self.panels[name].handle(request, 0)
+        leader = self.leader if self.leader in {None, *running.values()} else min(running.values())
+        return {
+            "role": "leader" if running[name] == leader else "follower",
+            "term": 1,
+            "leader": leader,
+            "healthy": leader is not None,
+            "peers": {
+                str(node.id): {"connected": node.name in running, "lag": 0} for node in project.nodes if node.name != name
+            },
+            **self.panels[name].handle({"op": "faults"}, 0),
+            **self.status,
+        }
+
+    def reached(self, project, node):
+        """The nodes that hear this one."""
+        sender = self.links[project.nodes[node].name]
+        others = [(other.id, self.links[other.name]) for other in project.nodes if other.id != node]
+        return {other for other, links in others if sender.plan(other, 0) and not links.deaf_to(node, 0)}

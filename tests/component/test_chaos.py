@@ -23,27 +23,6 @@ from votesync_cli.project.sources import find
 from votesync_cli.project.spec import ClusterSpec
 
 
-class FaultyEngine(MemoryEngine):
-    """Its nodes take faults; `asked` are the requests that reached them. Node 1 leads, node 2 holds the turn."""
-
-    def __init__(self, project: ComposeProject) -> None:
-        super().__init__()
-        self.asked: list[tuple[str, dict[str, object]]] = []
-        self.leads = True
-        for service in project.services:
-            self.create(project, service)
-        self.calls.clear()
-
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        if self.services[name].state != "running":
-            raise CommandFailed(f"{name} does not run.", "Start it.")
-        if request["op"] != "status":
-            self.asked.append((name, request))
-            return {"ok": True, "applied": True, "healed": []}
-        leads = name == "cluster_sync_2" and self.leads
-        return {"ok": True, "role": "leader" if leads else "follower", "term": 3, "holder": {"writer": 2}}
-
-
 @pytest.fixture
 def project(tmp_path: Path) -> ComposeProject:
     file = tmp_path / "compose.yml"
@@ -55,8 +34,8 @@ def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.
     return PlannedFault(number, at, lasts, kind, target, (4, 3, 2, 1, 0), 1, amount=10.0)
 
 
-def run(project: ComposeProject, *steps: PlannedFault) -> tuple[ChaosRun, FaultyEngine]:
-    engine = FaultyEngine(project)
+def run(project: ComposeProject, *steps: PlannedFault) -> tuple[ChaosRun, MemoryEngine]:
+    engine = MemoryEngine(project, project.services, leader=1, holder={"writer": 2})
     return ChaosRun(engine, project, steps, project.directory / "deeds.jsonl"), engine
 
 
@@ -100,7 +79,7 @@ def test_a_target_that_is_already_down_is_skipped(project: ComposeProject) -> No
 
 def test_without_a_leader_a_fault_on_the_leader_is_skipped(project: ComposeProject) -> None:
     chaos, engine = run(project, step(1, "kill", "leader"))
-    engine.leads = False
+    engine.leader = None
     chaos.carry_out()
     assert engine.calls == []
     assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
@@ -158,8 +137,9 @@ def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues
 
 def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(project: ComposeProject) -> None:
     chaos, engine = run(project)
-    engine._state("cluster_sync_1", "exited", 1)
-    engine._state("client_2", "exited", 0)
+    engine._call("exit", "cluster_sync_1", "exited", 1)
+    engine._call("exit", "client_2", "exited", 0)
+    engine.calls.clear()
     chaos.carry_out()
     assert chaos.ended_alone == {"cluster_sync_1": "cluster_sync_1 exited unexpectedly with exit code 1"}
     assert engine.calls == ["start client_2"]

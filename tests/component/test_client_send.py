@@ -20,7 +20,7 @@ from tests.component.gateway_node import OneNode
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_client import texts
 from tests.waiting import LIMIT, run
-from votesync_cli.commands.send import Batch, _from_anywhere, told
+from votesync_cli.commands.send import Batch, _from_anywhere, receipts
 from votesync_cli.engines.base import Finished
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.compose_file import ComposeProject, parse, render
@@ -51,7 +51,7 @@ def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out()
         async with OneNode() as node:
             replies: list[dict[str, Any]] = []
             await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
-            page = told(replies, 2, before=5).page
+            page = receipts(replies, 2, before=5).page
             assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in "".join(map(str, page))
             assert "--encoding cp1252" in str(page[-2])
 
@@ -84,14 +84,14 @@ def test_send_reports_a_missing_ack() -> None:
 def test_sent_lines_have_a_history_too(tmp_path: Path) -> None:
     """A session of `send` has a history from its first message on; a second run continues it."""
 
-    told: list[dict[str, object]] = []
+    receipts: list[dict[str, object]] = []
 
     async def work() -> None:
         async with OneNode() as node:
             order = Order(((0, node.address),), "send-1", first=1, time=500, shared_dir=str(tmp_path))
             for lines in (("a", "b"), ("a", "b", "c")):
-                assert await send_lines(order, stream(*lines), told.append)
-            assert await send_lines(replace(order, session="named"), stream("x"), told.append)
+                assert await send_lines(order, stream(*lines), receipts.append)
+            assert await send_lines(replace(order, session="named"), stream("x"), receipts.append)
 
     run(work())
     [path] = (tmp_path / "history").iterdir()

@@ -26,7 +26,8 @@ from votesync_cli.engines.docker.fitness import unfit
 from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
 from votesync_cli.engines.docker.sdk_errors import fault_from_text
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.project.compose_file import Build, ComposeProject, Mount, Port, Service
+from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import Build, Mount, Port
 
 
 def service(name: str = "cluster_sync_1", **said: object) -> Service:

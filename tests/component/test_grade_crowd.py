@@ -8,18 +8,18 @@ from pathlib import Path
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
-from votesync_cli.lab.grade.clients import Client, Draft
+from votesync_cli.lab.grade.clients import PendingMessage, TrialClient
 from votesync_cli.lab.grade.crowd import Crowd
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.scenarios import Phase
 
 
-class AnsweredLate(Client):
+class AnsweredLate(TrialClient):
     """Gets its answers at the moment when nobody waits for them any more."""
 
     asked = threading.Semaphore(0)
 
-    def deliver(self, draft: Draft, halt: threading.Event, only: int | None = None) -> bool:
+    def deliver(self, draft: PendingMessage, halt: threading.Event, only: int | None = None) -> bool:
         self.asked.release()
         return not halt.is_set() and halt.wait(LIMIT)
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.net.faults import FaultPanel, LinkFaults
 from tests.component.memory_engine import MemoryEngine
 from votesync_cli.chaos import inject
 from votesync_cli.errors import CommandFailed
@@ -15,39 +14,16 @@ from votesync_cli.project.sources import find
 from votesync_cli.project.spec import ClusterSpec
 
 
-class Lab(MemoryEngine):
-    """Five nodes; node 3 leads."""
-
-    def __init__(self, project: ComposeProject) -> None:
-        super().__init__()
-        self.links = {node.name: LinkFaults(node.id, range(5)) for node in project.nodes}
-        self.panels = {}
-        for node in project.nodes:
-            self.panels[node.name] = FaultPanel(self.links[node.name], range(5), allowed=True, disturb=lambda _: None)
-            self.create(project, node)
-
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        if request["op"] == "status":
-            return {"ok": True, "role": "leader" if name == "cluster_sync_4" else "follower", "term": 1}
-        return self.panels[name].handle(request, 0)
-
-    def reached(self, project: ComposeProject, node: int) -> set[int]:
-        """The nodes that hear this one."""
-        sender = self.links[project.nodes[node].name]
-        others = [(other.id, self.links[other.name]) for other in project.nodes if other.id != node]
-        return {other for other, links in others if sender.plan(other, 0) and not links.deaf_to(node, 0)}
-
-
 @pytest.fixture
-def lab(project: ComposeProject) -> Lab:
-    return Lab(project)
+def lab(project: ComposeProject) -> MemoryEngine:
+    return MemoryEngine(project, project.nodes, leader=3)
 
 
-def fault(lab: Lab, project: ComposeProject, *words: str) -> tuple[str, ...]:
+def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
     return inject.start(lab, project, words, None, None).page
 
 
-def test_a_new_partition_replaces_the_previous_one(lab: Lab, project: ComposeProject) -> None:
+def test_a_new_partition_replaces_the_previous_one(lab: MemoryEngine, project: ComposeProject) -> None:
     fault(lab, project, "partition", "0,1/2,3,4")
     assert lab.reached(project, 0) == {1}
     shown = fault(lab, project, "partition", "leader")
@@ -58,14 +34,14 @@ def test_a_new_partition_replaces_the_previous_one(lab: Lab, project: ComposePro
     assert {tuple(row["from"]) for row in rows} == {(3,), (0, 1, 2, 4)}
 
 
-def test_a_partition_leaves_cuts_of_single_links_alone(lab: Lab, project: ComposeProject) -> None:
+def test_a_partition_leaves_cuts_of_single_links_alone(lab: MemoryEngine, project: ComposeProject) -> None:
     fault(lab, project, "cut", "0:1")
     fault(lab, project, "partition", "0,1/2,3,4")
     fault(lab, project, "partition", "4")
     assert lab.reached(project, 0) == {2, 3}
 
 
-def test_a_partition_without_a_majority_is_a_warning(lab: Lab, project: ComposeProject) -> None:
+def test_a_partition_without_a_majority_is_a_warning(lab: MemoryEngine, project: ComposeProject) -> None:
     assert "so nothing can be decided" in fault(lab, project, "partition", "0,1/2,3/4")[-1]
     lab.kill(project, "cluster_sync_5")
     shown = fault(lab, project, "partition", "0,1/2,3,4")
@@ -73,7 +49,7 @@ def test_a_partition_without_a_majority_is_a_warning(lab: Lab, project: ComposeP
     assert shown[-1] == "Skipped node 4: not running."
 
 
-def test_healing_some_kinds_leaves_the_others(lab: Lab, project: ComposeProject) -> None:
+def test_healing_some_kinds_leaves_the_others(lab: MemoryEngine, project: ComposeProject) -> None:
     fault(lab, project, "delay", "1", "80ms")
     fault(lab, project, "cut", "0:1")
     assert inject.heal(lab, project, ["cut"]).page == ("Healed cut.",)
@@ -83,7 +59,7 @@ def test_healing_some_kinds_leaves_the_others(lab: Lab, project: ComposeProject)
     assert inject.heal(lab, project, []).changed is False
 
 
-def test_without_fault_injection_no_node_is_contacted(tmp_path: Path, lab: Lab) -> None:
+def test_without_fault_injection_no_node_is_contacted(tmp_path: Path, lab: MemoryEngine) -> None:
     file = tmp_path / "off.yml"
     file.write_text(render(ClusterSpec(cluster="c", nodes=5, faults=False, image="i", uid=1, gid=1)))
     with pytest.raises(CommandFailed, match="Fault injection is off"):

@@ -59,7 +59,7 @@ def test_only_the_end_of_a_long_log_is_read_if_that_is_enough(tmp_path: Path) ->
     for since in (1.0, 2.5, 5000.0, 9990.0, 9999.0, 10_001.0):
         seen = [line for line in logs.read({"a": log}, since, None) if line.ts]
         assert seen == [line for line in whole if line.ts >= since]
-    assert len(list(logs.Tail("a", log, 9990.0).read())) < 2000
+    assert len(list(logs.LogTail("a", log, 9990.0).read())) < 2000
 
 
 def test_lines_are_chronological(written: ComposeProject) -> None:

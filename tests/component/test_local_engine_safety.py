@@ -34,7 +34,7 @@ from votesync_cli.engines import choice
 from votesync_cli.engines.local import state
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.engines.local.ports import Reservations
-from votesync_cli.engines.local.processes import Seen, look, make_mark, marked, send, service_of
+from votesync_cli.engines.local.processes import MarkedProcess, look, make_mark, marked, send_signal, service_of
 from votesync_cli.engines.local.state import Damaged
 from votesync_cli.engines.plan import plan
 from votesync_cli.errors import CommandFailed
@@ -133,7 +133,7 @@ def test_another_start_of_the_same_service_is_not_signalled(tmp_path: Path) -> N
     start_all(engine, made)
     here = look(_pid(engine, made, "cluster_sync_1"))
     assert here is not None
-    assert not send(here._replace(mark=here.mark + "0"), signal.SIGKILL)
+    assert not send_signal(here._replace(mark=here.mark + "0"), signal.SIGKILL)
     assert seen(engine, made, "cluster_sync_1").state == "running"
     remove_all(engine, made)
 
@@ -356,7 +356,7 @@ def test_the_two_processes_of_a_service_are_distinguished(tmp_path: Path) -> Non
 
 
 def test_a_process_mark_works_with_unusual_directory_names() -> None:
-    assert service_of(Seen(1, make_mark("/a b|c", "client_1", "ff"), is_service=True, is_stopped=False)) == "client_1"
+    assert service_of(MarkedProcess(1, make_mark("/a b|c", "client_1", "ff"), is_service=True, is_stopped=False)) == "client_1"
 
 
 def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -58,7 +58,7 @@ def test_no_word_is_broken_and_no_line_is_too_long(columns: int, monkeypatch: py
 
 def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch: pytest.MonkeyPatch) -> None:
     mend = "Say in many words what has to be done about it, and where, and by whom, and after that run it again."
-    lines = shown(doctor.told([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
+    lines = shown(doctor.checklist([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
     assert max(len(line.rstrip()) for line in lines) <= 60
     assert " ".join(" ".join(line.split()) for line in lines[1:]).split()[3:] == mend.split()
 

@@ -52,32 +52,32 @@ def test_the_file_names_match_those_of_the_node() -> None:
 
 
 def test_an_empty_project_is_valid(project: ComposeProject) -> None:
-    project_files.check(project)
+    project_files.check_journals(project)
 
 
 def test_an_empty_output_belongs_to_no_cluster(project: ComposeProject) -> None:
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
-    project_files.check(project)
+    project_files.check_journals(project)
 
 
 def test_a_foreign_output_is_rejected_with_both_solutions(project: ComposeProject) -> None:
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"mine")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check(project)
+        project_files.check_journals(project)
     assert str(project.shared_dir / OUTPUT_NAME) in caught.value.message
     assert "votesync up --fresh" in caught.value.hint
     assert "move it yourself" in caught.value.hint
     assert caught.value.exit_code == 1
     with pytest.raises(CheckFailed, match="its journals were taken away") as caught:
-        project_files.check(project, up=True)
+        project_files.check_journals(project, up=True)
     assert "`votesync down`, then `votesync up --fresh`" in caught.value.hint
 
 
 def test_a_cluster_continues_with_its_own_output(project: ComposeProject) -> None:
     has_run(project, b"ours")
-    project_files.check(project)
+    project_files.check_journals(project)
 
 
 def test_rule_28_a_lost_journal_is_reported(project: ComposeProject) -> None:
@@ -86,7 +86,7 @@ def test_rule_28_a_lost_journal_is_reported(project: ComposeProject) -> None:
     for path in project.nodes[1].data_dir.iterdir():
         path.rename(path.with_name(f"lost-{path.name}"))
     with pytest.raises(CheckFailed, match="journal of cluster_sync_2 is missing"):
-        project_files.check(project)
+        project_files.check_journals(project)
 
 
 def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project: ComposeProject) -> None:
@@ -95,19 +95,19 @@ def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs
         assert node.data_dir is not None
         node.data_dir.rename(node.data_dir.with_suffix(".lost"))
         with pytest.raises(CheckFailed) as caught:
-            project_files.check(project)
+            project_files.check_journals(project)
         assert ("`votesync up --no-wait`, `votesync replace 2`" in caught.value.hint) is is_minority
         if is_minority:
-            project_files.check(project, wait=False)
+            project_files.check_journals(project, wait=False)
     with pytest.raises(CheckFailed):
-        project_files.check(project, wait=False)
+        project_files.check_journals(project, wait=False)
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
 def test_rule_18_a_different_number_of_nodes_is_rejected(project: ComposeProject, tmp_path: Path, nodes: int) -> None:
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check(make(tmp_path, nodes))
+        project_files.check_journals(make(tmp_path, nodes))
     assert "3 nodes" in caught.value.message
     assert f"--nodes {nodes} --fresh" in caught.value.hint
 
@@ -115,10 +115,10 @@ def test_rule_18_a_different_number_of_nodes_is_rejected(project: ComposeProject
 def test_without_journals_any_number_of_nodes_is_accepted(project: ComposeProject, tmp_path: Path) -> None:
     project_files.note_members(project)
     other = make(tmp_path, 5)
-    project_files.check(other)
+    project_files.check_journals(other)
     project_files.note_members(other)
     has_run(make(tmp_path, 5), b"ours")
-    project_files.check(other)
+    project_files.check_journals(other)
 
 
 def draft(directory: Path, nodes: int | None, *, anew: bool = False, **more: Any) -> ComposeProject:
@@ -187,8 +187,8 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project: ComposeProj
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
     assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == b"ours"
-    project_files.check(project)
-    project_files.check(make(project.directory, 5))
+    project_files.check_journals(project)
+    project_files.check_journals(make(project.directory, 5))
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path: Path) -> None:
@@ -215,7 +215,7 @@ def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_rem
 def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project: ComposeProject) -> None:
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check(make(project.directory, 5), up=True)
+        project_files.check_journals(make(project.directory, 5), up=True)
     assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
 
 

@@ -6,7 +6,7 @@ import json
 import os
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -22,7 +22,7 @@ from votesync_cli.actions.start import as_it_ran
 from votesync_cli.chaos.inject import FaultDone, heal
 from votesync_cli.commands.down import stop_all
 from votesync_cli.common import Common
-from votesync_cli.engines.base import LogLine, Sieve
+from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import EnvironmentFault
@@ -43,21 +43,12 @@ class Engine(MemoryEngine):
     """One whose logs can fail, hang, or press Ctrl-C; `lines` are how many a service has."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self.lines = 20
+        super().__init__(leader=None)
         self.trouble: dict[str, BaseException] = {}
         self.hangs: set[str] = set()
         self.let_go = threading.Event()
 
-    def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
-    ) -> Iterator[LogLine]:
+    def logs(self, project, names, *, follow, since, sieve=None) -> Iterator[LogLine]:
         for name in names:
             yield from (LogLine(name, f"line {number} of {name}") for number in range(self.lines))
             if name in self.trouble:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
-from votesync_cli.actions.start import carry_out, refuse_outage
+from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.engines import rolling
 from votesync_cli.engines.base import Observed
@@ -30,7 +30,7 @@ def project(tmp_path: Path) -> ComposeProject:
 def up(engine: MemoryEngine, project: ComposeProject, *, limit: float = 20.0, rollback: bool = True, wait: bool = True) -> None:
     before = engine.observe(project)
     run = Rollout(engine, project, time.monotonic() + limit)
-    carry_out(run, plan(project, before), before, wait=wait, rollback=rollback)
+    execute_plan(run, plan(project, before), before, wait=wait, rollback=rollback)
 
 
 def test_clients_start_after_the_nodes_are_ready(project: ComposeProject) -> None:
@@ -60,7 +60,7 @@ def test_only_changes_of_this_run_are_rolled_back(project: ComposeProject) -> No
     engine.kill(project, "cluster_sync_2")
     before = dict(engine.services)
     engine.calls.clear()
-    engine.formed = False
+    engine.leader = None
     with pytest.raises(TimedOut) as caught:
         up(engine, project, limit=0.5)
     assert caught.value.exit_code == 124
@@ -148,7 +148,7 @@ def test_a_failed_service_is_reported_with_its_last_lines(project: ComposeProjec
 def test_an_oom_kill_is_distinguished_from_a_manual_kill(project: ComposeProject) -> None:
     engine = MemoryEngine()
     engine.after_create = lambda service: replace(ended("node", 137)(service), starved=service.id == 1)
-    engine.formed = False
+    engine.leader = None
     with pytest.raises(EnvironmentFault, match="cluster_sync_2 was killed: out of memory") as caught:
         up(engine, project)
     assert "mem_limit" in caught.value.hint
@@ -158,7 +158,7 @@ def test_an_oom_kill_is_distinguished_from_a_manual_kill(project: ComposeProject
 def test_an_environment_fault_of_a_node_has_its_own_exit_code(project: ComposeProject, code: int) -> None:
     engine = MemoryEngine()
     engine.after_create = ended("node", code)
-    engine.formed = False
+    engine.leader = None
     with pytest.raises(VotesyncError) as caught:
         up(engine, project)
     assert caught.value.exit_code == code
@@ -173,7 +173,7 @@ def test_a_client_that_finishes_immediately_is_not_a_failure(project: ComposePro
 
 def test_without_waiting_no_node_is_contacted(project: ComposeProject) -> None:
     engine = MemoryEngine()
-    engine.formed = False
+    engine.leader = None
     up(engine, project, wait=False)
     assert len(engine.services) == 6
 
@@ -192,8 +192,8 @@ class Outdated(MemoryEngine):
     """A cluster whose services all have to be recreated. Node 0 leads; a new node first gives the answers in `rejoining`."""
 
     def __init__(self, project, *rejoining):
-        super().__init__()
-        self.leader, self.rejoining, self.answers = 0, (), {}
+        super().__init__(decided=9)
+        self.rejoining, self.answers = (), {}
         up(self, project)
         self.services = {name: replace(service, config_hash="old") for name, service in self.services.items()}
         self.rejoining, self.calls = rejoining, []
@@ -203,12 +203,7 @@ class Outdated(MemoryEngine):
         self.answers[service.name] = list(self.rejoining)
 
     def admin(self, project, name, request, timeout=5.0):
-        if request["op"] == "lead":
-            self.leader = request["node"]
-            self.calls.append(f"lead {self.leader}")
-            return {"ok": True}
-        role = "leader" if project.service(name).id == self.leader else "follower"
-        status = super().admin(project, name, request, timeout) | {"role": role, "decided": 9}
+        status = super().admin(project, name, request, timeout)
         if self.answers.get(name):
             self.calls.append(f"await {name}")
             return status | self.answers[name].pop(0)
@@ -250,7 +245,7 @@ def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings
     before = engine.observe(project)
     run = Rollout(engine, project, time.monotonic() + 3, is_upgrade=is_upgrade)
     with pytest.raises(TimedOut, match="it needs version 9"):
-        carry_out(run, plan(project, before), before, wait=True, rollback=True)
+        execute_plan(run, plan(project, before), before, wait=True, rollback=True)
     assert engine.removed() == removed
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.commands.send import pieces
+from votesync_cli.commands.send import line_batches
 from votesync_cli.errors import UsageError
 
 
 def test_lines_are_sent_before_the_input_ends() -> None:
     source, sink = os.pipe()
     os.write(sink, b"one\ntw")
-    found = pieces(source)
+    found = line_batches(source)
     assert next(found) == b"one\n"
     os.write(sink, b"o\n\nlast")
     assert next(found) == b"two\n\n"
@@ -30,19 +30,19 @@ def test_texts_arrive_in_utf_8_whatever_wrote_them(tmp_path: Path, encoding: str
     file, text = tmp_path / "text", "Größe;\tJörg\n\nEnde"
     file.write_bytes(start + text.encode(encoding))
     with file.open("rb") as source:
-        assert b"".join(pieces(source.fileno(), None if start else encoding)).decode() == f"{text}\n"
+        assert b"".join(line_batches(source.fileno(), None if start else encoding)).decode() == f"{text}\n"
     file.write_bytes("eins\nzwei\n\x81".encode("latin-1"))
     with file.open("rb") as source, pytest.raises(UsageError, match=r"Line 3 is not cp1252"):
-        list(pieces(source.fileno(), "cp1252"))
+        list(line_batches(source.fileno(), "cp1252"))
     with file.open("rb") as source, pytest.raises(UsageError, match="no encoding 'hex'"):
-        list(pieces(source.fileno(), "hex"))
+        list(line_batches(source.fileno(), "hex"))
 
 
 def test_a_large_file_is_split_without_loss(tmp_path: Path) -> None:
     file = tmp_path / "many.txt"
     file.write_bytes(b"".join(b"%d\n" % number for number in range(1_000_000)))
     with file.open("rb") as source:
-        found = list(pieces(source.fileno()))
+        found = list(line_batches(source.fileno()))
     assert len(found) > 1
     assert all(piece.endswith(b"\n") for piece in found)
     assert b"".join(found) == file.read_bytes()
@@ -50,4 +50,4 @@ def test_a_large_file_is_split_without_loss(tmp_path: Path) -> None:
 
 def test_an_endless_line_is_rejected_before_it_fills_the_memory() -> None:
     with open("/dev/zero", "rb") as endless, pytest.raises(UsageError, match="too long"):
-        next(pieces(endless.fileno()))
+        next(line_batches(endless.fileno()))

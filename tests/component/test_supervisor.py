@@ -23,7 +23,7 @@ from votesync_cli.engines.local.logs import pieces
 from votesync_cli.engines.swarm import mirror
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.engine import SwarmEngine
-from votesync_cli.engines.swarm.link import Link, connected
+from votesync_cli.engines.swarm.link import SupervisorLink, connected
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.authority import open_authority
 from votesync_cli.project.compose_file import ComposeProject, parse, render
@@ -60,12 +60,12 @@ def _listens(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def _log(link: Link) -> bytes:
-    return link.ask("read", file=link.ask("look").said["log"]).body
+def _log(link: SupervisorLink) -> bytes:
+    return link.ask("read", file=link.ask("look").header["log"]).body
 
 
-def _log_end(link: Link) -> bytes:
-    about = link.ask("look").said
+def _log_end(link: SupervisorLink) -> bytes:
+    about = link.ask("look").header
     return link.ask("read", file=about["log"], start=about["log_size"] - 500).body
 
 
@@ -73,17 +73,17 @@ def test_it_signals_its_child_and_tells_what_became_of_it(begin: Begin) -> None:
     port = begin(sys.executable, "-c", TALKER)
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "both outputs are in the log")
-        pid = link.ask("look").said["pid"]
-        assert link.ask("pause").said["state"] == "paused"
+        pid = link.ask("look").header["pid"]
+        assert link.ask("pause").header["state"] == "paused"
         assert Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
         with pytest.raises(CommandFailed, match="it is paused"):
             link.ask("start")
-        assert link.ask("unpause").said["state"] == "running"
-        killed = link.ask("kill").said
+        assert link.ask("unpause").header["state"] == "running"
+        killed = link.ask("kill").header
         assert (killed["state"], killed["exit_code"], killed["pid"]) == ("exited", 137, None)
         with pytest.raises(CommandFailed, match="it is not running"):
             link.ask("kill")
-        assert link.ask("start").said["pid"] not in {None, pid}
+        assert link.ask("start").header["pid"] not in {None, pid}
         until(lambda: _log(link) == b"up\nhere\n" * 2, "the log goes on")
 
 
@@ -91,8 +91,8 @@ def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin: Begin, t
     for has_journal in (False, True):
         port = begin(sys.executable, "-c", TALKER, START_IF="data/state")
         with connected("127.0.0.1", port, "toy", None) as link:
-            assert link.ask("look").said["state"] == ("running" if has_journal else "created")
-            assert link.ask("start").said["state"] == "running"
+            assert link.ask("look").header["state"] == ("running" if has_journal else "created")
+            assert link.ask("start").header["state"] == "running"
         (tmp_path / "state" / "data").mkdir(exist_ok=True)
         (tmp_path / "state" / "data" / "state").touch()
 
@@ -102,13 +102,13 @@ def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin: Be
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\n", "it ignores the signal")
         link.ask("pause")
-        assert link.ask("stop", timeout=0.1).said["exit_code"] == 137
+        assert link.ask("stop", timeout=0.1).header["exit_code"] == 137
 
 
 def test_a_supervisor_that_is_stopped_stops_its_child(begin: Begin, tmp_path: Path) -> None:
     port = begin(sys.executable, "-c", TALKER)
     with connected("127.0.0.1", port, "toy", None) as link:
-        pid = link.ask("look").said["pid"]
+        pid = link.ask("look").header["pid"]
     parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     os.kill(parent, signal.SIGTERM)
     until(lambda: not Path(f"/proc/{pid}").exists(), "the child has ended")
@@ -139,16 +139,16 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp
 
         def is_healthy() -> bool:
             try:
-                return link.ask("admin", request={"op": "health"}).said["answer"]["healthy"] is True
+                return link.ask("admin", request={"op": "health"}).header["answer"]["healthy"] is True
             except CommandFailed:
                 return False
 
         until(is_healthy, "the node is healthy")
         words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{client}", "--timeout", "30"]
         sent = link.ask("run", b"hello\n", 60.0, command=words)
-        assert (sent.said["code"], json.loads(sent.body)["ok"]) == (0, True), sent
+        assert (sent.header["code"], json.loads(sent.body)["ok"]) == (0, True), sent
         link.ask("stop")
-        for found in mirror.listed(link):
+        for found in mirror.remote_files(link):
             mirror.fetch(link, found, tmp_path / "copy" / found.name)
     for name in ("shared/output.txt", "data/journal/00000001.log", "data/state"):
         original, copy = state / name, tmp_path / "copy" / name
@@ -159,7 +159,7 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp
 
 def test_a_copied_log_grows_and_begins_anew_with_the_service(begin: Begin, tmp_path: Path) -> None:
     port = begin(sys.executable, "-c", TALKER)
-    copy = mirror.log_path(tmp_path / "logs", "toy")
+    copy = mirror.mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "it has started")
         assert mirror.sync_log(link, tmp_path / "logs", "toy") == 8
@@ -179,14 +179,14 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin,
     logs = tmp_path / "logs"
 
     def lines() -> list[int]:
-        with mirror.log_path(logs, "toy").open("rb") as stream:
+        with mirror.mirrored_log(logs, "toy").open("rb") as stream:
             return [int(line) for line in b"".join(pieces(stream, 1 << 16)).split() if len(line) == 100]
 
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: mirror.sync_log(link, logs, "toy"), "something is copied")
         known = lines()
         assert known[0] == 0
-        until(lambda: link.ask("look").said["thinned"] > 3 << 20, "the log is thinned out")
+        until(lambda: link.ask("look").header["thinned"] > 3 << 20, "the log is thinned out")
         link.ask("kill")
         until(lambda: mirror.sync_log(link, logs, "toy") == 0, "all is copied")
         now = lines()
@@ -226,7 +226,7 @@ def test_only_the_operator_of_its_cluster_gets_in(begin: Begin, tmp_path: Path) 
 
     def look(files: TlsFiles) -> str:
         with connected("127.0.0.1", port, "toy", client_context(own.operator().ca, files)) as link:
-            return str(link.ask("look").said["state"])
+            return str(link.ask("look").header["state"])
 
     assert look(own.operator()) == "created"
     for stranger in (own.node(1), other.operator()):
@@ -241,7 +241,7 @@ def test_half_open_handshakes_do_not_keep_the_operator_out(begin: Begin, tmp_pat
     port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(0), strict=True)))
     crowd = [socket.create_connection(("127.0.0.1", port)) for _ in range(MAX_CONNECTIONS + 10)]
     with connected("127.0.0.1", port, "toy", client_context(str(own.ca), own.operator())) as link:
-        assert link.ask("look").said["state"] == "created"
+        assert link.ask("look").header["state"] == "created"
     for stranger in crowd:
         stranger.close()
 
@@ -251,7 +251,7 @@ def test_a_service_cannot_answer_for_another_one(begin: Begin, tmp_path: Path) -
     port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(1), strict=True)))
     context = client_context(str(own.ca), own.operator())
     with connected("127.0.0.1", port, "node 1", context, ("node", 1)) as link:
-        assert link.ask("look").said["state"] == "created"
+        assert link.ask("look").header["state"] == "created"
     with pytest.raises(EnvironmentFault, match="another service"), connected("127.0.0.1", port, "node 0", context, ("node", 0)):
         pass
 
@@ -262,7 +262,7 @@ def test_half_a_reply_is_none() -> None:
         there.sendall(b'{"ok":true,"length":10,"body":10}\nhalf')
         there.shutdown(socket.SHUT_WR)
         with pytest.raises(EnvironmentFault, match="ended within a reply"):
-            Link(here, "toy").ask("read", file="shared/output.txt")
+            SupervisorLink(here, "toy").ask("read", file="shared/output.txt")
 
 
 class OneService:
@@ -325,7 +325,7 @@ def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_
     engine._start_first(project, "cluster_sync_1", "another run")
     assert manager.marked == set()
     with engine._link(project, "cluster_sync_1") as link:
-        assert link.ask("look").said["state"] == "created"
+        assert link.ask("look").header["state"] == "created"
 
 
 def test_who_follows_the_file_gets_only_what_is_new(begin: Begin, project: ComposeProject) -> None:
@@ -343,7 +343,7 @@ def test_who_follows_the_file_gets_only_what_is_new(begin: Begin, project: Compo
 
 def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin: Begin, tmp_path: Path) -> None:
     port = begin(RUN="a")
-    log, copy = tmp_path / "state" / "log-a", mirror.log_path(tmp_path / "logs", "toy")
+    log, copy = tmp_path / "state" / "log-a", mirror.mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:
         for text in (b"one\ntwo\nthree\n", b"one\ntwo\n", b"one\ntwo\nstarted again\nfour\n"):
             log.write_bytes(text)

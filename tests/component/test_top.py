@@ -13,14 +13,13 @@ from textual.pilot import Pilot
 from textual.worker import WorkerFailed
 
 from node_runtime.protocol.votelog import encode
-from tests.component.test_inject import Lab
+from tests.component.memory_engine import MemoryEngine
 from tests.unit.votelog_maker import LogMaker
 from tests.waiting import LIMIT, eventually, run
 from votesync_cli.commands.top import Live
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import LogLine, Observed, Sieve
-from votesync_cli.errors import CommandFailed
+from votesync_cli.engines.base import LogLine, Observed
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.views.live.cluster import TopApp
 from votesync_cli.views.live.reading import Lines
@@ -28,11 +27,11 @@ from votesync_cli.views.live.reading import Lines
 Test = Callable[["Seen"], Awaitable[None]]
 
 
-class Voting(Lab):
+class Voting(MemoryEngine):
     """Five nodes that say who they are, and whose vote logs hold an election and thirty rounds. Node 1 leads while it runs."""
 
     def __init__(self, project: ComposeProject) -> None:
-        super().__init__(project)
+        super().__init__(project, project.nodes, leader=1, decided=31, last=31, written=4000, queue=0)
         maker = LogMaker(5)
         maker.elect(1)
         maker.burst(30)
@@ -44,29 +43,7 @@ class Voting(Lab):
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
         return [] if self.is_gone else super().observe(project)
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        if self.is_gone or self.services[name].state != "running":
-            raise CommandFailed(f"{name} is not running.", "")
-        if request["op"] != "status":
-            return super().admin(project, name, request, timeout)
-        running = [node.id for node in project.nodes if self.services[node.name].state == "running"]
-        me, leader = self.services[name].id, 1 if 1 in running else running[0]
-        faults = self.panels[name].handle({"op": "faults"}, 0)["faults"]
-        peers = {str(node.id): {"connected": node.id in running, "lag": 0} for node in project.nodes if node.id != me}
-        return {
-            "role": "leader" if me == leader else "follower", "term": 1, "leader": leader, "healthy": True, "decided": 31,
-            "last": 31, "written": 4000, "queue": 0, "peers": peers, "faults": faults,
-        }  # fmt: skip
-
-    def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
-    ) -> Iterator[LogLine]:
+    def logs(self, project, names, *, follow, since, sieve=None) -> Iterator[LogLine]:
         if follow and self.followed:  # what has been read does not come again
             return
         self.followed = self.followed or follow
@@ -165,7 +142,15 @@ def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab: Voting, pro
             await seen.hears(f"{outcome} node 1")
 
     drive(lab, project, test)
-    assert [call.split()[0] for call in lab.calls[5:]] == ["kill", "start", "pause", "unpause", "stop", "start", "stop"]
+    assert [call.split()[0] for call in lab.calls if not call.startswith("lead")] == [
+        "kill",
+        "start",
+        "pause",
+        "unpause",
+        "stop",
+        "start",
+        "stop",
+    ]
 
 
 def test_marked_nodes_are_meant_together(lab: Voting, project: ComposeProject) -> None:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import typer
 
-from votesync_cli.app import app, load
+from votesync_cli.app import app, load_verb
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/cli-cases.json"))
@@ -68,7 +68,7 @@ def fields(rows: Iterable[Any]) -> dict[str, list[str]]:
 @cache
 def verb(*names: str) -> Any:
     """Click's command for `votesync`, a verb, or a verb's own verb, with the context in which it is called."""
-    command = typer.main.get_command(app) if not names else load(names[0]) if len(names) == 1 else _inner(*names)
+    command = typer.main.get_command(app) if not names else load_verb(names[0]) if len(names) == 1 else _inner(*names)
     parent = verb(*names[:-1])[1] if names else None
     settings = {"parent": parent, "info_name": names[-1] if names else "votesync", **command.context_settings}
     return command, command.context_class(command, **settings)

@@ -8,30 +8,30 @@ from pathlib import Path
 from verify_maker import write_history
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
-from votesync_cli.lab.grade.trial import Message, Trial, blocks_of
+from votesync_cli.lab.grade.trial import Trial, TrialMessage, blocks_of
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 
 SECOND = 1_000_000
 
 
-def sent(session: str, seq: int, at: float, answered: float | None = None, node: int = 0) -> Message:
+def sent(session: str, seq: int, at: float, answered: float | None = None, node: int = 0) -> TrialMessage:
     """A message whose text is its number, sent and answered so many seconds after the start."""
     ended = None if answered is None else int(answered * SECOND)
-    return Message(session, seq, 1000 + seq, str(seq), ((int(at * SECOND), node),), ended, None if ended is None else node)
+    return TrialMessage(session, seq, 1000 + seq, str(seq), ((int(at * SECOND), node),), ended, None if ended is None else node)
 
 
-def again(message: Message, at: float, node: int) -> Message:
+def again(message: TrialMessage, at: float, node: int) -> TrialMessage:
     """The same message, sent once more."""
     return replace(message, sent=(*message.sent, (int(at * SECOND), node)))
 
 
-def block(message: Message, node: int = 0) -> bytes:
+def block(message: TrialMessage, node: int = 0) -> bytes:
     """A round with only this message."""
     return native_block(node, message.session, message.time, message.text) + SEPARATOR
 
 
-def trial(directory: Path, data: bytes, *messages: Message) -> Trial:
+def trial(directory: Path, data: bytes, *messages: TrialMessage) -> Trial:
     """The run of a scenario that left this file."""
     output = directory / "output.txt"
     output.write_bytes(data)
@@ -40,7 +40,7 @@ def trial(directory: Path, data: bytes, *messages: Message) -> Trial:
     return Trial("one-client", 1, messages, report=report, blocks=blocks_of(output), looks=2)
 
 
-def _history(session: str, messages: tuple[Message, ...]) -> list[dict[str, object]]:
+def _history(session: str, messages: tuple[TrialMessage, ...]) -> list[dict[str, object]]:
     lines: list[dict[str, object]] = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0}]
     for one in messages:
         if one.session == session:

@@ -16,11 +16,11 @@ from votesync_cli.engines.plan import Operation
 from votesync_cli.insight.bench import BenchResult
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.insight.snapshot import Meter, WhoResult, board
-from votesync_cli.lab.compare.results import Column, Comparison, Contender, Cost
+from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
-from votesync_cli.lab.grade.judge import Finding, Grade
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
-from votesync_cli.lab.grade.story import Counterexample as Story
+from votesync_cli.lab.grade.story import FailureStory as Story
 from votesync_cli.result import Answer, Result, Said
 from votesync_cli.runs.results import Listed, details, listing
 from votesync_cli.runs.store import Run
@@ -102,18 +102,18 @@ def comparison() -> Comparison:
         shown = Story("message 3 of client c1 was answered, but the file does not have it")
         found = {name.replace("_", "-"): grade for name, grade in grades.items()}
         return Played(scenario, 1, tuple(
-            Finding(promise, found.get(promise, Grade.UNTRIED), shown if found.get(promise) is Grade.BROKEN else None)
+            PromiseGrade(promise, found.get(promise, Grade.UNTRIED), shown if found.get(promise) is Grade.BROKEN else None)
             for promise in PROMISES
         ))  # fmt: skip
 
     well = {"answered": Grade.KEPT, "no_loss": Grade.KEPT}
     columns = (
-        Column(
+        ContenderResult(
             Contender("votesync", None, "4 N a round"),
             Cost(500, 4.3, Spread(500, 9430, 30_000, 32_500), 0.999, 0.02),
             (played("all-at-once", **well), played("dead-node", minority=Grade.KEPT, **well), Played("loss", 1, ())),
         ),
-        Column(
+        ContenderResult(
             Contender("naive", "python naive.py", "2 (N - 1)"),
             Cost(500, 8.0, Spread(500, 845, 7000, 8120), 0.995, 0.4),
             (
@@ -140,7 +140,7 @@ def results() -> dict[str, Result]:
     return {
         "up": Said("up", said, {}),
         "up_dry_run": up.planned("lab", "local", steps),
-        "ps": ps.listing("lab", "local", (*nodes, *clients)),
+        "ps": ps.service_table("lab", "local", (*nodes, *clients)),
         "status": status.listing(
             "lab",
             (
@@ -150,8 +150,8 @@ def results() -> dict[str, Result]:
                 NodeStatus("cluster_sync_4", 3, "exited", None, "not running"),
             ),
         ),
-        "wait": wait.told([wait.Ended("client_1", 0), wait.Ended("client_2", 1, "no majority for 60 s")]),
-        "send": send.told(
+        "wait": wait.client_summary([wait.Ended("client_1", 0), wait.Ended("client_2", 1, "no majority for 60 s")]),
+        "send": send.receipts(
             (
                 {"ok": True, "session": "2", "seq": 3, "round": 12, "offset": 4410},
                 {"session": "2", "seq": 4, "error": "no majority"},
@@ -160,7 +160,7 @@ def results() -> dict[str, Result]:
         ),
         "who": _who(),
         "compare": comparison(),
-        "doctor": doctor.told(
+        "doctor": doctor.checklist(
             (
                 Check("python", True, "3.12.1"),
                 Check("docker", False, "no daemon answers", "sudo systemctl start docker", needed=False),

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from votesync_cli.app import VERBS, app, load, meant
+from votesync_cli.app import VERBS, app, load_verb, suggest_verb
 from votesync_cli.common import Common
 from votesync_cli.errors import TimedOut, UsageError
 from votesync_cli.result import Said
@@ -46,7 +46,7 @@ def test_the_commands_in_the_docs_exist_with_their_options(page: Path) -> None:
 def test_the_page_of_commands_has_each_one_with_an_example() -> None:
     page = (ROOT / "docs" / "COMMANDS.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
-    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load(group).commands}
+    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_verb(group).commands}
     assert sorted(verb for verb, _ in rows) == sorted({*VERBS, *parts} - {"runs list"}), "`runs` alone lists them"
     for verb, example in rows:
         assert example.startswith(verb)
@@ -112,4 +112,4 @@ def test_a_second_ctrl_c_is_not_reported_as_a_crash() -> None:
     ],
 )
 def test_a_mistyped_verb_suggests_the_right_one(word: str, verb: str) -> None:
-    assert meant(word) == verb
+    assert suggest_verb(word) == verb

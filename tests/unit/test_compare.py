@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.unit.result_maker import comparison
 from votesync_cli.lab.compare.contenders import OWN, contenders
 from votesync_cli.lab.compare.page import html
-from votesync_cli.lab.compare.results import Column, Comparison, Contender, Cost
+from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 
 ROOT = Path(__file__).parents[2]
 
@@ -44,7 +44,7 @@ def test_the_page_has_the_table_and_two_plots() -> None:
 
 
 def test_a_node_that_serves_nobody_has_empty_cells() -> None:
-    stuck = Comparison(5, 100, (Column(Contender("<stuck>", "./stuck"), Cost(0), ()),))
+    stuck = Comparison(5, 100, (ContenderResult(Contender("<stuck>", "./stuck"), Cost(0), ()),))
     assert {cell for _, cell in stuck.table.rows} == {"", "0 of 0"}
     assert "<figure" not in page(stuck)
     assert "<h1>&lt;stuck&gt;</h1>" in page(stuck)

@@ -11,12 +11,12 @@ from typer.testing import CliRunner
 from votesync_cli.app import app
 from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, shown
-from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, Step
+from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, DemoStep
 
 SEATED = {seat: node for node, seat in enumerate(SEATS)}
 
 
-def steps(name: str) -> list[Step]:
+def steps(name: str) -> list[DemoStep]:
     whole = SCENARIOS[name].all_steps("docker", fresh=True), SCENARIOS[name].all_steps("local", is_up=True)
     return [step.seated(SEATED) for some in whole for step in some]
 

@@ -8,18 +8,18 @@ import pytest
 
 from votesync_cli.chaos.fault_words import parse_fault
 from votesync_cli.lab.grade.card import Card, Played
-from votesync_cli.lab.grade.judge import Finding, Grade
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import DOUBLE, LOSS, MINORITY, PROMISES
-from votesync_cli.lab.grade.scenarios import LEVELS, MANNERS, SCENARIOS, SEATS, chosen
-from votesync_cli.lab.grade.story import Counterexample
+from votesync_cli.lab.grade.scenarios import LEVELS, MANNERS, SCENARIOS, SEATS, scenarios_up_to
+from votesync_cli.lab.grade.story import FailureStory
 from votesync_cli.views.page import text
 
-LOST = Counterexample("message 1 of client c0 is gone", (("sent", "message 1 <&>"),))
+LOST = FailureStory("message 1 of client c0 is gone", (("sent", "message 1 <&>"),))
 
 
 def played(scenario: str, seed: int, **grades: Grade) -> Played:
     found = {promise: grades.get(promise.replace("-", "_"), Grade.UNTRIED) for promise in PROMISES}
-    return Played(scenario, seed, tuple(Finding(p, g, LOST if g is Grade.BROKEN else None) for p, g in found.items()), 1.5)
+    return Played(scenario, seed, tuple(PromiseGrade(p, g, LOST if g is Grade.BROKEN else None) for p, g in found.items()), 1.5)
 
 
 CARD = Card(
@@ -84,6 +84,6 @@ def test_each_node_is_the_victim_of_one_seed() -> None:
 
 
 def test_a_level_includes_those_below_it() -> None:
-    calm, rough, cruel = (list(chosen(level)) for level in LEVELS)
+    calm, rough, cruel = (list(scenarios_up_to(level)) for level in LEVELS)
     assert len(calm) < len(rough) < len(cruel) == len(SCENARIOS)
-    assert list(chosen(None)) == cruel
+    assert list(scenarios_up_to(None)) == cruel

@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.unit.grade_maker import SECOND, again, block, sent, trial
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, judge
-from votesync_cli.lab.grade.story import Counterexample
-from votesync_cli.lab.grade.trial import Awaited, Fault, Sight, Trial
+from votesync_cli.lab.grade.story import FailureStory
+from votesync_cli.lab.grade.trial import Awaited, Sight, Trial, TrialFault
 
 FIRST, SECOND_ONE = sent("c0", 1, 0.0, 0.1), sent("c1", 1, 0.2, 0.3, node=1)
 GOOD = block(FIRST) + block(SECOND_ONE, node=1)
@@ -19,13 +19,13 @@ def grades(run: Trial) -> dict[str, Grade]:
     return {finding.promise: finding.grade for finding in judge(run)}
 
 
-def broken(run: Trial, promise: str) -> Counterexample:
+def broken(run: Trial, promise: str) -> FailureStory:
     shown = next(finding.shown for finding in judge(run) if finding.promise == promise)
     assert shown is not None, f"{promise} is not broken"
     return shown
 
 
-def told(shown: Counterexample) -> list[str]:
+def told(shown: FailureStory) -> list[str]:
     return [f"{kind}: {text}" for kind, text in shown.lines]
 
 
@@ -43,7 +43,7 @@ def test_without_any_answer_nothing_is_kept(tmp_path: Path) -> None:
 
 def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tmp_path: Path) -> None:
     run = trial(tmp_path, block(SECOND_ONE, node=1), FIRST, SECOND_ONE)
-    faults = (Fault("kill", "Killed node 0", SECOND // 20), Fault("kill", "Killed node 1", 5 * SECOND))
+    faults = (TrialFault("kill", "Killed node 0", SECOND // 20), TrialFault("kill", "Killed node 1", 5 * SECOND))
     shown = broken(replace(run, faults=faults), named.LOSS)
     assert "acknowledged but is not in the file" in shown.what
     assert told(shown) == [
@@ -83,7 +83,7 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path:
     lost = sent("c0", 1, 0.0)
     run = replace(
         trial(tmp_path, GOOD, lost, SECOND_ONE),
-        faults=(Fault("kill", "Killed node 2", 0),),
+        faults=(TrialFault("kill", "Killed node 2", 0),),
         awaited=(Awaited(named.MINORITY, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
     )
     assert broken(run, named.MINORITY).what == "message 1 of client c0 got no answer within 10 s"
@@ -109,7 +109,7 @@ def test_what_a_node_answered_instead_is_shown(tmp_path: Path) -> None:
 def test_a_fault_that_hit_nothing_proves_nothing(tmp_path: Path) -> None:
     awaited = (Awaited(named.MINORITY, 2, SECOND, 10.0),)
     for hit, grade in ((True, Grade.KEPT), (False, Grade.UNTRIED)):
-        run = replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), faults=(Fault("cut", "", 0, hit=hit),), awaited=awaited)
+        run = replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), faults=(TrialFault("cut", "", 0, hit=hit),), awaited=awaited)
         assert grades(run)[named.MINORITY] is grade
 
 

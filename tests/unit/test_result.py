@@ -15,17 +15,17 @@ from votesync_cli.views.page import text
 
 def test_ps_shows_how_a_service_ended() -> None:
     row = Observed("client_1", "client", 0, "exited", exit_code=137, container="0123456789abcdef0123")
-    shown = ps.listing("p", "docker", [row])
+    shown = ps.service_table("p", "docker", [row])
     assert "exited (137)" in text(shown.page)
     assert "0123456789ab" in text(shown.page)
     assert "0123456789abc" not in text(shown.page), "people compare the first twelve digits"
     assert shown.rows[0]["container"] == "0123456789abcdef0123"
-    assert ps.listing("p", "docker", ()).page == ("Project p has no services on the docker engine.",)
+    assert ps.service_table("p", "docker", ()).page == ("Project p has no services on the docker engine.",)
 
 
 def test_ps_as_json_has_all_fields() -> None:
     row = Observed("cluster_sync_1", "node", 0, "running", "healthy", pid=4711, client_address="127.0.0.1:5000")
-    (said,) = ps.listing("p", "local", [row]).rows
+    (said,) = ps.service_table("p", "local", [row]).rows
     assert {"service", "role", "id", "state", "health", "pid", "container", "client_address"} <= set(said)
     assert (said["role"], said["id"], said["client_address"], said["pid"]) == ("node", 0, "127.0.0.1:5000", 4711)
 
@@ -56,16 +56,16 @@ def test_status_shows_why_a_node_does_not_respond() -> None:
 
 
 def test_wait_names_the_client_that_failed() -> None:
-    result = wait.told([Ended("client_1", 0), Ended("client_2", 1, "no node answers"), Ended("client_3", None)])
+    result = wait.client_summary([Ended("client_1", 0), Ended("client_2", 1, "no node answers"), Ended("client_3", None)])
     assert result.exit_code == 1
     assert "client_2 failed with exit code 1: no node answers" in result.page
     assert [row["ok"] for row in result.rows] == [True, False, False]
-    assert wait.told([Ended("client_1", 0)]).exit_code == 0
+    assert wait.client_summary([Ended("client_1", 0)]).exit_code == 0
 
 
 def test_wait_shows_the_progress_of_a_stopped_client() -> None:
     line = json.dumps({"event": "done", "session": "0", "acked": 39, "unknown": 1, "of": 230, "complete": False})
-    assert wait.told([Ended("client_1", 143, line), Ended("client_2", 137)]).page == (
+    assert wait.client_summary([Ended("client_1", 143, line), Ended("client_2", 137)]).page == (
         "0 of 2 clients finished.",
         "client_1 was stopped: 39 of 230 messages acknowledged, 1 unknown.",
         "client_2 was killed: no output",
@@ -76,18 +76,18 @@ def test_send_fails_if_a_line_is_not_acknowledged() -> None:
     good = {"ok": True, "session": "s", "seq": 1, "round": 3, "offset": 77}
     old = {"ok": True, "session": "s", "seq": 2, "round": None, "offset": None}
     bad = {"ok": False, "session": "s", "error": "no majority"}
-    assert send.told([good, old], 2) == Answer(["s #1: round 3, byte 77", "s #2: already written"], [good, old])
-    assert send.told([good], 2).exit_code == 1
-    failed = send.told([good, bad], 2)
+    assert send.receipts([good, old], 2) == Answer(["s #1: round 3, byte 77", "s #2: already written"], [good, old])
+    assert send.receipts([good], 2).exit_code == 1
+    failed = send.receipts([good, bad], 2)
     assert failed.exit_code == 1
     assert failed.page[1:] == ["s: not acknowledged: no majority", "1 of 2 lines was not acknowledged."]
 
 
 def test_doctor_fails_only_for_missing_requirements() -> None:
     absent = Check("docker", False, "no daemon", "start it", needed=False)
-    assert doctor.told([Check("python", True, "3.11"), absent]).exit_code == 0
+    assert doctor.checklist([Check("python", True, "3.11"), absent]).exit_code == 0
     assert absent.cells()[1] == "absent"
-    assert doctor.told([Check("disk", False, "full", "make room")]).exit_code == 4
+    assert doctor.checklist([Check("disk", False, "full", "make room")]).exit_code == 4
     assert Check("disk", True, "empty", "make room").cells()[3] == "", "nothing to mend"
 
 

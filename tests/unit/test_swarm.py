@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 from docker.errors import APIError
 
-from votesync_cli.engines.swarm.create import File, Place, service_request
+from votesync_cli.engines.swarm.create import MountedFile, Placement, service_request
 from votesync_cli.engines.swarm.deployed import Deployed, from_json, to_json
 from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.labels import Host, assign, host_of, place_label
@@ -87,8 +87,8 @@ def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(proj
 
 def test_a_service_gets_code_keys_and_one_volume_on_its_host(project: ComposeProject) -> None:
     node = project.nodes[2]
-    files = [File("c1", "code", "/code.zip", False), File("s1", "key", "/run/key.pem", True)]
-    request = service_request(project, node, Place("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
+    files = [MountedFile("c1", "code", "/code.zip", False), MountedFile("s1", "key", "/run/key.pem", True)]
+    request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
     assert task["Placement"] == {"Constraints": ["node.labels.votesync.demo.cluster_sync_3==0123"]}
     assert container["Command"] == ["python3", "-m", "node_runtime", "supervise", "python3", "-m", "node_runtime", "node"]

@@ -44,6 +44,7 @@ def run(words: list[str], stdin: str = "") -> dict[str, object]:
 
 def main() -> None:
     """Read the command lines from a file: a list of words each, where the last may be what stdin has."""
+    tempfile.tempdir = str(Path.cwd())  # on the only drive that the engine sees
     for words, stdin in json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")):
         print(json.dumps(run(words, stdin)), flush=True)
 

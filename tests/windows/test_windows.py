@@ -55,7 +55,6 @@ def on_windows(session, base_image, directory):
     todo.write_text(json.dumps(session), encoding="utf-8")
     with desktop() as engine:
         here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
-        here["TMPDIR"] = f"Z:{directory}"  # the only drive that the engine sees
         project = {"DOCKER_HOST": engine, "COMPOSE_PROJECT_NAME": name, "VOTESYNC_BASE_IMAGE": base_image}
         try:
             done = subprocess.run(

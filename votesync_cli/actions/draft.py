@@ -12,7 +12,7 @@ from typing import Any
 
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import compose_file, name_of, sources
+from votesync_cli.engines.context import compose_file, compose_sources, name_of
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.engines.docker.connection import is_rootless
 from votesync_cli.errors import ComposeFileError, UsageError
@@ -60,8 +60,8 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
     on_hosts = {"copies": True, "listen": "0.0.0.0"} if common.engine in choice.ELSEWHERE else {}
     asked, old = {**on_hosts, **options}, _existing(common, force=force)
     whose = authorship(old) if old is not None else None
-    known = _settings(common, old, force=force or anew) if old else {}
-    settings = {} if anew else known
+    stored = _settings(common, old, force=force or anew) if old else {}
+    settings = {} if anew else stored
     if old is not None and whose in OTHERS and not force:
         different = sorted(name for name, value in asked.items() if settings.get(name) != value)
         changed = [flag_of(name) for name in different]
@@ -74,7 +74,7 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
     spec = _spec(common, settings, asked, _user(common, None if anew else old))
-    text = render(replace(spec, first=None if fresh else _first(common, known, spec)))
+    text = render(replace(spec, first=None if fresh else _first(common, stored, spec)))
     return Draft(text, _parsed(common, text), text != old, whose)
 
 
@@ -84,20 +84,20 @@ def _note_other_version(project: ComposeProject) -> None:
         say(f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}.")
 
 
-def _first(common: Common, known: Mapping[str, Any], spec: ClusterSpec) -> int | None:
+def _first(common: Common, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
     """With how many nodes the cluster of these journals started, if it has, or had meanwhile, another number.
 
-    The old file may describe a cluster that never ran, so that is asked of the journals. `known` are the old file's settings.
+    The old file may describe a cluster that never ran, so that is asked of the journals. `stored` are the old file's settings.
     """
     started = None if spec.is_foreign else started_with(compose_file(common).parent / ".votesync")
     if started is None:
         return None
-    if isinstance(first := known.get("first"), int):
+    if isinstance(first := stored.get("first"), int):
         return first
     return started if started != spec.nodes else None
 
 
-def save(common: Common, draft: Draft) -> None:
+def save_draft(common: Common, draft: Draft) -> None:
     """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
 
     Raises: EnvironmentFault.
@@ -160,8 +160,8 @@ def _settings(common: Common, text: str, *, force: bool) -> Mapping[str, Any]:
 
 def _user(common: Common, old: str | None) -> tuple[int, int]:
     """Whom the services run as: the user, who is root in the containers of a rootless engine. What an `old` file says stays."""
-    user, known = person(), _USER.search(old or "")
-    before = (int(known[1]), int(known[2])) if known is not None else None
+    user, match = person(), _USER.search(old or "")
+    before = (int(match[1]), int(match[2])) if match is not None else None
     if before in {user, (0, 0)}:
         return before
     asks = user != (0, 0) and common.engine in {None, "auto", "docker"}
@@ -189,7 +189,7 @@ def _here(directory: Path) -> str:
 
 
 def _parsed(common: Common, text: str) -> ComposeProject:
-    project = load(sources(common), common.project, text)
+    project = load(compose_sources(common), common.project, text)
     for note in project.notes:
         say(f"note: {note}")
     return project

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
 
-from votesync_cli.actions.draft import drafted, save
+from votesync_cli.actions.draft import drafted, save_draft
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine, NodeStatus, Observed
@@ -61,11 +61,11 @@ def start_cluster(
             _settle_data(engine, project, before, fresh=fresh, wait=wait)
             previous = as_it_ran(common, project)
             run.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
-            save(common, draft)
+            save_draft(common, draft)
             begun = recorder.begin(engine, previous, steps, anew=not before)
             run.before_removal = partial(recorder.last_words, engine, previous, begun)
             with recorder.open_after(engine, project, {**options, "fresh": True} if fresh else options, begun):
-                nodes = carry_out(run, steps, before, wait=wait, rollback=rollback)
+                nodes = execute_plan(run, steps, before, wait=wait, rollback=rollback)
             return Started(project, engine.name, changes(steps), nodes)
 
 
@@ -82,7 +82,7 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> Non
 
     Raises: CommandFailed.
     """
-    silent = {found.service: found.problem for found in before if found.role == "node" and found.problem}
+    silent = {service.service: service.problem for service in before if service.role == "node" and service.problem}
     if silent and any(step.kind == "recreate" and step.role == "node" and step.service not in silent for step in steps):
         name, problem = next(iter(silent.items()))
         raise CommandFailed(
@@ -97,7 +97,7 @@ def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
     if noted is None or noted == engine.name:
         return
     try:
-        other = choice.open_engine(noted)
+        other = choice.connect_engine(noted)
     except VotesyncError:
         return  # probably nothing runs there, and the journals are locked anyway
     with contextlib.closing(other):
@@ -110,10 +110,12 @@ def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
 
 def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
     """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
-    project_files.check_free(project, {found.service for found in before if found.state in {"running", "restarting", "paused"}})
+    project_files.check_free(
+        project, {service.service for service in before if service.state in {"running", "restarting", "paused"}}
+    )
     if not fresh:
-        project_files.check(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
-        project_files.check_majority(project, {found.service for found in before if _is_running_node(found)})
+        project_files.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
+        project_files.check_majority(project, {service.service for service in before if _is_running_node(service)})
         return
     if before:
         raise CommandFailed(
@@ -123,11 +125,11 @@ def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Obser
         say(line)
 
 
-def _is_running_node(found: Observed) -> bool:
-    return found.role == "node" and found.state == "running"
+def _is_running_node(service: Observed) -> bool:
+    return service.role == "node" and service.state == "running"
 
 
-def carry_out(
+def execute_plan(
     run: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
 ) -> Sequence[NodeStatus] | None:
     """Start the nodes, wait until they are ready, start the clients. If anything stops it, even Ctrl-C, it is rolled back."""

@@ -49,9 +49,9 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
     """
     with open_project(_meant(common) if here else common) as (engine, project):
         is_open = project.exposed is not None and engine.name not in choice.ON_LOOPBACK and not here
-        found = engine.observe(project)
-        nodes = dict(client_addresses(project, found, host, is_open=is_open))
-    if not found:
+        services = engine.observe(project)
+        nodes = dict(client_addresses(project, services, host, is_open=is_open))
+    if not services:
         raise CommandFailed(f"Project {project.name} has no cluster.", "Start one: votesync up")
     if not nodes:
         raise CommandFailed("No node has an address that clients can use.", "Publish them: votesync up --listen 0.0.0.0")
@@ -90,11 +90,11 @@ def _guard_output() -> None:
 
 
 def client_addresses(
-    project: ComposeProject, found: Sequence[Observed], host: str | None, *, is_open: bool
+    project: ComposeProject, observed: Sequence[Observed], host: str | None, *, is_open: bool
 ) -> Iterator[tuple[str, str]]:
     """Where clients find each node, by its id. A stopped container has no address, but will be published where it was."""
     services = {node.name: node for node in project.nodes}
-    for one in found:
+    for one in observed:
         ports = services[one.service].ports if one.service in services else ()
         usual = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
         address = one.client_address or usual

@@ -51,10 +51,10 @@ def doctor(common: Common) -> Answer:
     directory = compose_file(common).parent
     machine = [_python(), _platform(), _venv(), _docker(common), _compose()]
     project = [_directory(directory), _disk(directory), _ports(), _file(common)]
-    return told([*machine, *project, *(_hosts() if common.engine == "swarm" else ())])
+    return checklist([*machine, *project, *(_hosts() if common.engine == "swarm" else ())])
 
 
-def told(checks: Sequence[Check]) -> Answer:
+def checklist(checks: Sequence[Check]) -> Answer:
     """A row for each check."""
     table = Table(("check", "state", "found", "fix"), tuple(check.cells() for check in checks))
     lacking = any(check.needed and not check.ok for check in checks)
@@ -77,14 +77,14 @@ def _venv() -> Check:
 
     ok = find_spec("venv") is not None and find_spec("ensurepip") is not None
     package = f"python{sys.version_info.major}.{sys.version_info.minor}-venv"
-    found = "can create environments" if ok else "ensurepip is missing"
-    return Check("venv", ok, found, f"sudo apt install {package}", needed=False)
+    detail = "can create environments" if ok else "ensurepip is missing"
+    return Check("venv", ok, detail, f"sudo apt install {package}", needed=False)
 
 
 def _docker(common: Common) -> Check:
     needed = common.engine == "docker" or not platform.IS_POSIX  # where there is no other engine
     try:
-        choice.open_engine("docker").close()
+        choice.connect_engine("docker").close()
     except VotesyncError as error:
         mend = error.hint if needed else f"{error.hint} The local engine works without it."
         return Check("docker", False, error.message, mend, needed)
@@ -123,14 +123,9 @@ def _disk(directory: Path) -> Check:
 def _ports() -> Check:
     ports = [*range(CLIENT_PORT, CLIENT_PORT + PORTS), *range(PEER_PORT, PEER_PORT + PORTS)]
     taken = [str(port) for port in ports if not is_free(port)]
-    if not taken:
-        return Check(
-            "ports",
-            True,
-            f"{CLIENT_PORT} to {CLIENT_PORT + PORTS - 1} and {PEER_PORT} to {PEER_PORT + PORTS - 1} are free on 127.0.0.1",
-            needed=False,
-        )
-    return Check("ports", True, f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others", needed=False)
+    free = f"{CLIENT_PORT} to {CLIENT_PORT + PORTS - 1} and {PEER_PORT} to {PEER_PORT + PORTS - 1} are free on 127.0.0.1"
+    detail = f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others" if taken else free
+    return Check("ports", True, detail, needed=False)
 
 
 def _hosts() -> list[Check]:
@@ -142,11 +137,11 @@ def _hosts() -> list[Check]:
     mend = "Open the port in the firewalls between these hosts: docs/HOSTS.md lists all that are needed."
     try:
         with contextlib.closing(SwarmEngine.connect(choice.MANAGER_ANSWERS_WITHIN)) as engine:
-            found = examine(engine, image, say)
+            findings = examine(engine, image, say)
     except VotesyncError as error:
         return [Check("swarm", False, error.message, error.hint)]
     good = "reached by this machine and by all hosts"
-    return [Check(f"host {one.host.name}", not one.problems, "; ".join(one.problems) or good, mend) for one in found]
+    return [Check(f"host {one.host.name}", not one.problems, "; ".join(one.problems) or good, mend) for one in findings]
 
 
 def _file(common: Common) -> Check:
@@ -157,5 +152,5 @@ def _file(common: Common) -> Check:
         project = read_project(common)
     except VotesyncError as error:
         return Check("compose file", False, error.message, error.hint)
-    found = f"{path.name}: {plural(len(project.nodes), 'node')}, {plural(len(project.clients), 'client')}"
-    return Check("compose file", True, found)
+    detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {plural(len(project.clients), 'client')}"
+    return Check("compose file", True, detail)

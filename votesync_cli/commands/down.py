@@ -37,17 +37,17 @@ def down(common: Common, volumes: VolumesOption = False, keep: KeepOption = True
     with held, open_engine(common, project) as engine:
         there = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
         stop_all(engine, project, there)
-        if keep and any(found.role == "node" for found in there):
+        if keep and any(service.role == "node" for service in there):
             run = recorder.finish(engine, project)
         for line in engine.discard(project) if volumes else ():
             say(line)
-        for found in there:
-            say(f"Removing {found.service}")
-            engine.remove(project, found.service)
-            removed.append(found.service)
+        for service in there:
+            say(f"Removing {service.service}")
+            engine.remove(project, service.service)
+            removed.append(service.service)
         rest = [*engine.teardown(project), *(project_files.remove_journals(project) if volumes else ())]
         choice.note_engine(project, None)
-        if any(found.role == "node" for found in there):
+        if any(service.role == "node" for service in there):
             recorder.drop(project, engine.name)
     if volumes:
         project_files.forget_members(project)
@@ -69,8 +69,8 @@ def stop_all(engine: Engine, project: ComposeProject, there: Sequence[Observed],
     """
     grace = {service.name: service.stop_grace_period for service in project.services}
     for role in ("client", "node"):
-        running = [found for found in there if found.role == role and found.state in {"running", "restarting"}]
-        names = [found.service for found in running if not found.problem]  # the others cannot be reached, only removed
+        running = [observed for observed in there if observed.role == role and observed.state in {"running", "restarting"}]
+        names = [observed.service for observed in running if not observed.problem]  # the others cannot be reached, only removed
         answers = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
         failed = next((answer for answer in answers.values() if isinstance(answer, VotesyncError)), None)
         if failed is not None and is_last_try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from votesync_cli.actions.draft import drafted, save
+from votesync_cli.actions.draft import drafted, save_draft
 from votesync_cli.common import Common
 from votesync_cli.engines.context import compose_file
 from votesync_cli.flags import ClusterOptions, ForceOption
@@ -17,7 +17,7 @@ def generate(common: Common, cluster: ClusterOptions, force: ForceOption = False
       votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
     """
     draft = drafted(common, cluster, force=force, anew=True)
-    save(common, draft)
+    save_draft(common, draft)
     path, count = compose_file(common), len(draft.project.nodes)
     clients = plural(len(draft.project.clients), "client")
     text = f"{path.name} describes {plural(count, 'node')} and {clients}. Next: votesync up"

@@ -22,12 +22,12 @@ def ps(common: Common) -> Answer:
     """
     project = read_or_bare(common)
     with open_engine(common, project) as engine:
-        return listing(project.name, engine.name, engine.observe(project))
+        return service_table(project.name, engine.name, engine.observe(project))
 
 
-def listing(project: str, engine: str, found: Sequence[Observed]) -> Answer:
+def service_table(project: str, engine: str, observed: Sequence[Observed]) -> Answer:
     """A row for each service, nodes first."""
-    services = sorted(found, key=lambda service: (service.role != "node", service.id))
+    services = sorted(observed, key=lambda service: (service.role != "node", service.id))
     table = Table((*_COLUMNS, _WHERE.get(engine, "pid")), tuple(map(_cells, services)), frozenset({"id"}))
     rows = [{"project": project, "engine": engine, **{name: getattr(one, name) for name in _FACTS}} for one in services]
     return Answer((table if rows else f"Project {project} has no services on the {engine} engine.",), rows)

@@ -36,14 +36,14 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
         if project.links is not None:
             raise UsageError(f"{service.title} has no journal to replace.", "Name a node, by its id: `votesync replace 2`.")
 
-        there = next((found for found in engine.observe(project) if found.service == service.name), None)
+        there = next((current for current in engine.observe(project) if current.service == service.name), None)
         if there is not None and there.host:
             say(f"Replacing {service.name}, which is on {there.host}{f': {there.problem}' if there.problem else ''}")
 
         def renew(left: int) -> None:
             if left != service.id:
                 return
-            exists = any(found.service == service.name for found in engine.observe(project))
+            exists = any(current.service == service.name for current in engine.observe(project))
             if exists:
                 recorder.last_words(engine, project, begun, service.name)
             for line in engine.discard(project, [service.name]):

@@ -106,7 +106,7 @@ def send(
         before = 0
         for data in given:
             nodes = _running(engine, project, preferred, failover=failover)
-            batch = Batch(engine, project, data, name, timeout, first, now() if time is None else time, before)
+            batch = Batch(engine, project, data, name, timeout, first, now_us() if time is None else time, before)
             yield batch.send(nodes)
             before += data.count(b"\n")
             if batch.is_open:
@@ -155,18 +155,23 @@ def _from_anywhere(
         access = credentials.read_access(str(file))
     except credentials.AccessError as error:
         raise UsageError(f"{str(error)[:1].upper()}{str(error)[1:]}.", "Create one with `votesync access > FILE`.") from None
-    nodes = sorted(access.nodes, key=lambda known: str(known[0]) != node)
+    nodes = sorted(access.nodes, key=lambda entry: str(entry[0]) != node)
     if node is not None and str(nodes[0][0]) != node:
-        raise UsageError(f"{file} does not list node {node}.", f"Nodes: {', '.join(str(known) for known, _ in access.nodes)}.")
+        raise UsageError(f"{file} does not list node {node}.", f"Nodes: {', '.join(str(entry) for entry, _ in access.nodes)}.")
     name, first, before = session or f"{TYPED}{secrets.token_hex(6)}", number if session else 1, 0
     for data in batches:
         order = sending.Order(
-            nodes if failover else nodes[:1], name, first, timeout=timeout, time=now() if time is None else time,
-            cluster=access.cluster, credentials=access.credentials,
-        )  # fmt: skip
-        said = data.decode(errors="surrogateescape").split("\n")[:-1]
-        replies = sending.send_now(order, [line.rstrip("\r") for line in said])
-        yield told(replies, data.count(b"\n"), before)
+            nodes if failover else nodes[:1],
+            name,
+            first,
+            timeout=timeout,
+            time=now_us() if time is None else time,
+            cluster=access.cluster,
+            credentials=access.credentials,
+        )
+        lines = data.decode(errors="surrogateescape").split("\n")[:-1]
+        replies = sending.send_now(order, [line.rstrip("\r") for line in lines])
+        yield receipts(replies, data.count(b"\n"), before)
         before += data.count(b"\n")
         if not all(reply["ok"] or reply.get("retry") is False for reply in replies):
             return  # a later line could overtake one of unknown fate
@@ -184,19 +189,19 @@ def _input(lines: list[str] | None, encoding: str | None) -> Iterator[bytes]:
     if sys.stdin.isatty():
         say(f"Type your lines; each is sent when you press Enter. Press {platform.END_OF_INPUT} to finish.")
     empty = True
-    for data in pieces(sys.stdin.fileno(), encoding):
+    for data in line_batches(sys.stdin.fileno(), encoding):
         empty = False
         yield data
     if empty:
         raise UsageError("Nothing to send.", "Pass lines as arguments or on standard input: votesync send hello")
 
 
-def now() -> int:
+def now_us() -> int:
     """Unix time in microseconds."""
     return time.time_ns() // 1000
 
 
-def pieces(source: int, encoding: str | None = None) -> Iterator[bytes]:
+def line_batches(source: int, encoding: str | None = None) -> Iterator[bytes]:
     """Whole lines out of a descriptor, as they come, in UTF-8; the last one gets the line feed that it may lack.
 
     Raises: UsageError for a line that no node would take.
@@ -341,10 +346,10 @@ class Batch:
         return len(self.acks) + len(self.refused) >= self._count()
 
     def _result(self) -> Answer:
-        return told([*(self.acks[seq] for seq in sorted(self.acks)), *self.refused], self._count(), self.before)
+        return receipts([*(self.acks[seq] for seq in sorted(self.acks)), *self.refused], self._count(), self.before)
 
 
-def told(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) -> Answer:
+def receipts(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) -> Answer:
     """A line for each reply, and how many of the lines that were sent have no acknowledgement; exit code 1 where one has none.
 
     `before`: so many lines of the input came before these.

@@ -59,7 +59,7 @@ def up(
             refuse_second_engine(project, engine)
             return planned(project.name, engine.name, plan(project, engine.observe(project), engine.homes(project)))
     started = start_cluster(common, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
-    return _told(*started, wait=wait)
+    return _summary(*started, wait=wait)
 
 
 def planned(project: str, engine: str, steps: Sequence[Operation]) -> Answer:
@@ -74,7 +74,7 @@ def _rows(steps: Sequence[Operation]) -> list[dict[str, str]]:
     return [{"kind": step.kind, "service": step.service, "reason": step.reason} for step in steps]
 
 
-def _told(
+def _summary(
     project: ComposeProject, engine: str, done: Sequence[Operation], nodes: Sequence[NodeStatus] | None, *, wait: bool
 ) -> Said:
     facts: dict[str, object] = {
@@ -90,7 +90,7 @@ def _told(
         "output": str(project.output),
     }
     head = f"{project.name}: {plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
-    head += f" on the {engine} engine, " + _formed(nodes)
+    head += f" on the {engine} engine, " + _readiness(nodes)
     head += "" if done else " Everything is up to date."
     head += f"\n{project.warning}" if project.warning else ""
     flags = flags_of(project)
@@ -113,8 +113,8 @@ def _duration(project: ComposeProject) -> str:
     return f", in about {seconds:,.0f} s" if seconds >= 1 else ""
 
 
-def _formed(nodes: Sequence[NodeStatus] | None) -> str:
+def _readiness(nodes: Sequence[NodeStatus] | None) -> str:
     if not nodes:
         return "started without waiting."
-    chosen = leader(nodes)
-    return "ready." if chosen is None else f"led by node {chosen}."
+    leader_id = leader(nodes)
+    return "ready." if leader_id is None else f"led by node {leader_id}."

@@ -46,7 +46,7 @@ def wait(common: Common, timeout: LimitOption = None) -> Answer:
         if not project.clients:
             raise Inconclusive(f"{project.file.name} has no clients to wait for.", "Send messages with `votesync send`.")
         ended = await_clients(engine, project, float("inf") if timeout is None else time.monotonic() + timeout)
-        return told([_last_words(engine, project, client) for client in ended])
+        return client_summary([_last_words(engine, project, client) for client in ended])
 
 
 def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[Observed]:
@@ -54,7 +54,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
 
     Raises: CommandFailed where one does not exist, TimedOut.
     """
-    waiting, told, has_looked_again = -1, set[str](), False
+    waiting, reported, has_looked_again = -1, set[str](), False
     while True:
         seen = {service.service: service for service in engine.observe(project)}
         if missing := [client.name for client in project.clients if client.name not in seen]:
@@ -68,9 +68,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
             waiting = len(running)
             say(f"Waiting for {waiting} of {len(clients)} clients")
         idle = set(filter(None, map(why_idle, running)))
-        for why in sorted(idle - told):
+        for why in sorted(idle - reported):
             say(why)
-        told = idle
+        reported = idle
         if time.monotonic() > deadline:
             names = ", ".join(f"{client.service} ({client.state})" for client in running[:4]) + " …" * (len(running) > 4)
             why = "".join(f" {line}" for line in sorted(idle))
@@ -83,7 +83,7 @@ def _last_words(engine: Engine, project: ComposeProject, client: Observed) -> En
     return Ended(client.service, client.exit_code, lines[-1] if lines else "")
 
 
-def told(clients: Sequence[Ended]) -> Answer:
+def client_summary(clients: Sequence[Ended]) -> Answer:
     """A summary, and a line for each client that failed."""
     failed = [client for client in clients if client.exit_code != 0]
     done = len(clients) - len(failed)

@@ -69,8 +69,8 @@ class NodeStatus:
     @property
     def faults(self) -> list[Mapping[str, Any]]:
         """Its active faults."""
-        found = self.get("faults")
-        return [fault for fault in found if isinstance(fault, Mapping)] if isinstance(found, list) else []
+        faults = self.get("faults")
+        return [fault for fault in faults if isinstance(fault, Mapping)] if isinstance(faults, list) else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,38 +99,35 @@ class Engine(Protocol):
     """Runs services. Methods raise nothing but the errors of `votesync_cli.errors`.
 
     `name` in the methods is that of a service. Where it does not exist or is in the wrong state, CommandFailed is raised.
+    The methods about other machines have defaults, for engines that use only this one.
     """
 
     name: str
 
     def close(self) -> None:
         """Release connections and locks. Services keep running."""
-        ...
 
     # --- the project as a whole ---
 
     def prepare(self, project: ComposeProject, progress: Progress) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
-        ...
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
         """All services of the project that exist, including those that the compose file no longer names."""
-        ...
 
     def homes(self, project: ComposeProject) -> Mapping[str, str]:
         """On which machine a service is created, and why there: "vm1 has its volume". Empty if this is the only one."""
-        ...
+        return {}
 
     def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data of these services, or of all, on other machines, so that their next `create` begins anew.
 
         Single nodes have to be no members any more. Returns a sentence about what could not be erased.
         """
-        ...
+        return ()
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Undo `prepare`, and remove any service that is left. Returns the names of what was removed."""
-        ...
 
     def fetch(self, project: ComposeProject) -> Sequence[str]:
         """Bring the services' files to where the compose file has them on this machine, if they are elsewhere.
@@ -138,74 +135,56 @@ class Engine(Protocol):
         Histories come first, then the journals, then the shared file, which then has all that they promise. Returns a sentence
         for each service whose files could not be fetched.
         """
-        ...
+        return ()
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
         """What the shared file has from byte `place` on, if it is on other machines; where that is nothing, wait for it."""
-        ...
+        return b""
 
     # --- one service ---
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create a service and start it."""
-        ...
 
     def start(self, project: ComposeProject, name: str) -> None:
         """Start a service that has ended, as it was created; its data is still there."""
-        ...
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM, and SIGKILL if the service has not ended after `timeout` seconds."""
-        ...
 
     def kill(self, project: ComposeProject, name: str) -> None:
         """Send SIGKILL."""
-        ...
 
     def pause(self, project: ComposeProject, name: str) -> None:
         """Suspend a running service."""
-        ...
 
     def unpause(self, project: ComposeProject, name: str) -> None:
         """Resume a paused service."""
-        ...
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service and its log, running or not."""
-        ...
 
     # --- what services say ---
 
     def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
+        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
         """What these services wrote since a moment (Unix seconds), in order of time. With `follow`, then what they write.
 
         That ends when all of them have ended. A service that is restarted or created again is followed further. An engine may
         save work with a `sieve`, which takes whole lines and returns those that somebody needs.
         """
-        ...
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         """The last lines of a service's log, without reading all of it."""
-        ...
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """A service's log, byte for byte, in pieces of any size. Much faster than `logs`."""
-        ...
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> Finished:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
-        ...
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
         """Send a request to a node's admin socket (docs/PROTOCOL.md), and return its answer."""
-        ...

@@ -50,7 +50,7 @@ ELSEWHERE = frozenset({"swarm"})  # engines whose services may keep their files 
 ON_LOOPBACK = frozenset({"local"})  # engines whose services no other machine can reach, whatever the compose file says
 
 
-def open_engine(name: str) -> Engine:
+def connect_engine(name: str) -> Engine:
     """Connect to the engine of this name.
 
     Raises: UsageError where there is none, EnvironmentFault where it does not answer.
@@ -66,31 +66,31 @@ def select(name: str, project: ComposeProject, say: Callable[[str], None]) -> En
     Raises: UsageError, EnvironmentFault.
     """
     if name != "auto":
-        return open_engine(name)
+        return connect_engine(name)
     if (in_use := noted_engine(project)) is not None:
-        return open_engine(in_use)
-    last, reason, chosen = _read(_last_note(project)), "", None
+        return connect_engine(in_use)
+    last, reason, selected = _read(_last_note(project)), "", None
     for candidate in dict.fromkeys(filter(None, (last, *AUTOMATIC))):
         try:
-            engine = open_engine(candidate)
+            engine = connect_engine(candidate)
         except VotesyncError as error:
             failure = error
-            reason = reason if chosen else f", since {candidate} is not available: {error.message}"
+            reason = reason if selected else f", since {candidate} is not available: {error.message}"
             continue
         if _has_services(engine, project):  # the note is gone (`git clean`), but not what runs
-            if chosen is not None:
-                chosen.close()
-            chosen, reason = engine, reason if chosen is None else f", where {project.name} exists."
+            if selected is not None:
+                selected.close()
+            selected, reason = engine, reason if selected is None else f", where {project.name} exists."
             break
-        if chosen is None:
-            chosen = engine
+        if selected is None:
+            selected = engine
         else:
             engine.close()
-    if chosen is None:
+    if selected is None:
         raise failure
-    if chosen.name != last:
-        say(f"Using the {chosen.name} engine{reason or '.'}")
-    return chosen
+    if selected.name != last:
+        say(f"Using the {selected.name} engine{reason or '.'}")
+    return selected
 
 
 def _has_services(engine: Engine, project: ComposeProject) -> bool:
@@ -131,8 +131,8 @@ def others(project: ComposeProject) -> list[str]:
 
     A copy of a directory has its notes, too, but nothing runs from there.
     """
-    found = (note.name.removeprefix("engine-") for note in project.state_dir.glob("engine-*"))
-    return sorted(name for name in found if name != project.name and _exists(replace(project, name=name)))
+    names = (note.name.removeprefix("engine-") for note in project.state_dir.glob("engine-*"))
+    return sorted(name for name in names if name != project.name and _exists(replace(project, name=name)))
 
 
 def _exists(project: ComposeProject) -> bool:
@@ -141,7 +141,7 @@ def _exists(project: ComposeProject) -> bool:
     if noted is None or noted in ELSEWHERE:
         return noted is not None
     try:
-        with contextlib.closing(open_engine(noted)) as engine:
+        with contextlib.closing(connect_engine(noted)) as engine:
             return bool(engine.observe(project))
     except VotesyncError:
         return True

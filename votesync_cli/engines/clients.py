@@ -15,7 +15,7 @@ def why_quiet(engine: Engine, project: ComposeProject) -> str:
         return "This cluster has no clients."
     names = {client.name for client in project.clients}
     try:
-        clients = [found for found in engine.observe(project) if found.service in names]
+        clients = [service for service in engine.observe(project) if service.service in names]
     except VotesyncError:
         return ""
     if len(clients) < len(names) or any(client.state not in ENDED for client in clients):

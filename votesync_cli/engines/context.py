@@ -15,10 +15,10 @@ from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import compose_file as files
 from votesync_cli.project.compose_file import ComposeProject, Service
-from votesync_cli.project.sources import Sources, find
+from votesync_cli.project.sources import ComposeSources, find
 
 
-def sources(common: Common) -> Sources:
+def compose_sources(common: Common) -> ComposeSources:
     """The compose files, and the variables for them.
 
     Raises: UsageError, EnvironmentFault.
@@ -31,7 +31,7 @@ def compose_file(common: Common) -> Path:
 
     Raises: UsageError, EnvironmentFault.
     """
-    return sources(common).main
+    return compose_sources(common).main
 
 
 def name_of(common: Common) -> str:
@@ -39,7 +39,7 @@ def name_of(common: Common) -> str:
 
     Raises: UsageError.
     """
-    return files.name_of(sources(common), common.project)
+    return files.name_of(compose_sources(common), common.project)
 
 
 def read_project(common: Common) -> ComposeProject:
@@ -47,7 +47,7 @@ def read_project(common: Common) -> ComposeProject:
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
-    return files.load(sources(common), common.project)
+    return files.load(compose_sources(common), common.project)
 
 
 def read_or_bare(common: Common) -> ComposeProject:
@@ -105,7 +105,7 @@ def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
 
     Raises: CommandFailed where none is.
     """
-    running = {found.service for found in engine.observe(project) if found.state == "running"}
+    running = {service.service for service in engine.observe(project) if service.state == "running"}
     nodes = [node for node in project.nodes if node.name in running]
     if not nodes:
         raise CommandFailed(

@@ -18,7 +18,7 @@ from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.spec import PEER_PORT, node_service
 
 
-class Step(NamedTuple):
+class MemberChange(NamedTuple):
     """What to ask the leader for, and what to tell the user meanwhile."""
 
     request: dict[str, object]
@@ -27,7 +27,7 @@ class Step(NamedTuple):
 
 def next_step(
     members: Mapping[str, Any], wanted: Mapping[int, str], lost: Collection[int] = (), unfit: Collection[int] = ()
-) -> Step | None:
+) -> MemberChange | None:
     """The next step from the members that a leader names to those that are `wanted` (node id -> its address for peers).
 
     None: they are the same. Nodes come before others go, so that the cluster survives as many faults as before at any time.
@@ -36,24 +36,26 @@ def next_step(
     voters = {member["node"]: member["voter"] for member in members["members"]}
     asks: dict[str, object] = {"op": "members"}
     if members["joining"] is not None and members["joining"] not in wanted:  # the leader changes nothing else until then
-        return Step(asks | {"remove": members["joining"]}, f"Node {members['joining']} is not to join any more")
+        return MemberChange(asks | {"remove": members["joining"]}, f"Node {members['joining']} is not to join any more")
     lost = [node for node in sorted(lost) if node in voters]
     if not lost:
         learner = next((node for node, voter in sorted(voters.items()) if not voter), members["joining"])
         if learner is not None and learner in wanted:
-            return Step(asks, f"Node {learner} is catching up before it may vote")
+            return MemberChange(asks, f"Node {learner} is catching up before it may vote")
         missing = sorted(wanted.keys() - voters.keys())
         if missing:
             address = wanted[missing[0]]
-            return Step(asks | {"add": {"node": missing[0], "address": address}}, f"Adding node {missing[0]} to the members")
+            return MemberChange(
+                asks | {"add": {"node": missing[0], "address": address}}, f"Adding node {missing[0]} to the members"
+            )
     gone = [*lost, *sorted(voters.keys() - wanted.keys(), reverse=True)]
     if not gone:
         return None
     if members["leader"] == gone[0]:
         heirs = [node for node, voter in sorted(voters.items()) if voter and node not in gone]
         heir = next((node for node in heirs if node not in unfit), heirs[0])
-        return Step({"op": "lead", "node": heir}, f"Node {gone[0]} hands leadership over to node {heir}")
-    return Step(asks | {"remove": gone[0]}, f"Removing node {gone[0]} from the members")
+        return MemberChange({"op": "lead", "node": heir}, f"Node {gone[0]} hands leadership over to node {heir}")
+    return MemberChange(asks | {"remove": gone[0]}, f"Removing node {gone[0]} from the members")
 
 
 def converge(
@@ -71,7 +73,7 @@ def converge(
     while this waits. Those that are `leaving` may have been removed by an earlier run. Raises: TimedOut.
     """
     wanted = {node.id: f"{node.name}:{node.environment.get('CLUSTER_PORT') or PEER_PORT + node.id}" for node in project.nodes}
-    told, problem = "", "no leader answers"
+    progress, problem = "", "no leader answers"
     left, before, unfit = set(lost), {*lost, *leaving}, set[int]()
     while True:
         members = _members(engine, project)
@@ -82,9 +84,9 @@ def converge(
             step = next_step(members, wanted, left, unfit)
             if step is None:
                 return
-            if step.text != told:
-                told = step.text
-                say(told)
+            if step.text != progress:
+                progress = step.text
+                say(progress)
             objection = _ask(engine, project, members["leader"], step.request)
             problem = objection or problem
             if isinstance(heir := step.request.get("node"), int):
@@ -92,7 +94,7 @@ def converge(
         check()
         if time.monotonic() > deadline:
             raise TimedOut(
-                f"The change of members is not complete: {told or 'waiting for a leader'} ({problem.rstrip('.')}).",
+                f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).",
                 "Run the command again to continue, or allow more time with --timeout.",
             )
         time.sleep(POLL)

@@ -30,34 +30,39 @@ def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[
         return ask_node(engine, project, name, {"op": "status"}, timeout)
 
     answers = each([node.name for node in project.nodes], ask) if project.links is None else {}
-    said = {name: answer for name, answer in answers.items() if isinstance(answer, dict)}
-    if answers and len(said) == len(answers):  # then all of them are running
-        return tuple(NodeStatus(node.name, node.id, "running", said[node.name], "") for node in project.nodes)
-    observed = {found.service: found for found in engine.observe(project) if found.role == "node"}
+    statuses = {name: answer for name, answer in answers.items() if isinstance(answer, dict)}
+    if answers and len(statuses) == len(answers):  # then all of them are running
+        return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name], "") for node in project.nodes)
+    observed = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not observed:
         raise CommandFailed(
             f"Project {project.name} has no nodes on the {engine.name} engine.", "Start them with `votesync up`."
         )
-    running = [name for name, found in observed.items() if found.state == "running" and not found.problem]
+    running = [name for name, service in observed.items() if service.state == "running" and not service.problem]
     answers |= each([name for name in running if name not in answers], ask)
-    told = []
+    nodes = []
     for node in project.nodes:
         state = observed[node.name].state if node.name in observed else "absent"
         answer = answers.get(node.name) if state == "running" else None
-        known = observed[node.name].problem if node.name in observed else ""
-        problem = answer.message if isinstance(answer, VotesyncError) else known or why_silent(state)
+        host_problem = observed[node.name].problem if node.name in observed else ""
+        problem = answer.message if isinstance(answer, VotesyncError) else host_problem or why_silent(state)
         status = answer if isinstance(answer, dict) else None
-        told.append(NodeStatus(node.name, node.id, state, status, "" if status else problem))
-    return tuple(told)
+        nodes.append(NodeStatus(node.name, node.id, state, status, "" if status else problem))
+    return tuple(nodes)
 
 
-def why_idle(found: Observed) -> str:
+def why_idle(service: Observed) -> str:
     """Why a service that has not ended does not work, and where it is; empty if it does."""
-    ways = {"paused": f"it is paused: `votesync unpause {found.service}`", "created": "it was never started: `votesync up`"}
-    why = found.problem or ways.get(found.state, "") or ("it ends and is started again" if found.state == "restarting" else "")
-    if not why or why.startswith(found.service):
+    ways = {"paused": f"it is paused: `votesync unpause {service.service}`", "created": "it was never started: `votesync up`"}
+    why = (
+        service.problem
+        or ways.get(service.state, "")
+        or ("it ends and is started again" if service.state == "restarting" else "")
+    )
+    if not why or why.startswith(service.service):
         return why
-    return f"{found.service}{f' on {found.host}' if found.host else ''} does not run: {why}{'' if why.endswith('.') else '.'}"
+    where = f" on {service.host}" if service.host else ""
+    return f"{service.service}{where} does not run: {why.removesuffix('.')}."
 
 
 def why_silent(state: str) -> str:

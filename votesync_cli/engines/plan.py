@@ -29,13 +29,8 @@ class Operation:
     def progress(self) -> str:
         """The progress line of this step."""
         why = f": {self.reason}" if self.kind in {"recreate", "remove"} else ""
-        return f"{_PROGRESS[self.kind]} {self.service}{why}"
-
-
-_PROGRESS: dict[Kind, str] = {
-    "create": "Creating", "start": "Starting", "unpause": "Unpausing", "recreate": "Recreating",
-    "remove": "Removing", "stop": "Stopping", "pause": "Pausing",
-}  # fmt: skip
+        verb = "Stopping" if self.kind == "stop" else f"{self.kind.removesuffix('e').capitalize()}ing"
+        return f"{verb} {self.service}{why}"
 
 
 def plan(

@@ -38,11 +38,11 @@ class Obstacle:
 def obstacles(nodes: Sequence[NodeStatus]) -> tuple[Obstacle, ...]:
     """Why the cluster is not ready, most fundamental reason first; empty if it is."""
     leaders = {status.get("leader") for status in _statuses(nodes)} - {None}
-    found: dict[Lack, list[NodeStatus]] = {}
+    lacking: dict[Lack, list[NodeStatus]] = {}
     for node in nodes:
         if (lack := _lack(node.status, len(nodes), is_divided=len(leaders) > 1)) is not None:
-            found.setdefault(lack, []).append(node)
-    return tuple(Obstacle(lack, tuple(found[lack]), _why(found[lack][0])) for lack in _ORDER if lack in found)
+            lacking.setdefault(lack, []).append(node)
+    return tuple(Obstacle(lack, tuple(lacking[lack]), _why(lacking[lack][0])) for lack in _ORDER if lack in lacking)
 
 
 def beyond_repair(nodes: Sequence[NodeStatus]) -> list[str]:

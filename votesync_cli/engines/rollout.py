@@ -88,7 +88,7 @@ class Rollout:
 
         Raises: CommandFailed where a node ended, CheckFailed where a majority lost part of their journals, TimedOut.
         """
-        told = ""
+        progress = ""
         while True:
             nodes = ask_nodes(self.engine, self.project, 5.0)
             waiting = next(iter(obstacles(nodes)), None)
@@ -102,13 +102,13 @@ class Rollout:
                     "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), or run"
                     " `votesync up --fresh`, which deletes nothing.",
                 )
-            if told != str(waiting):
-                told = str(waiting)
-                say(f"Waiting for {told} …")
+            if progress != str(waiting):
+                progress = str(waiting)
+                say(f"Waiting for {progress} …")
             if time.monotonic() > self.deadline:
                 reason = f" ({waiting.why.rstrip('.')})" if waiting.lack == "answer" else ""
                 raise TimedOut(
-                    f"The cluster is not ready: timed out waiting for {told}{reason}.",
+                    f"The cluster is not ready: timed out waiting for {progress}{reason}.",
                     "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`.",
                 )
             time.sleep(POLL)
@@ -135,11 +135,11 @@ class Rollout:
         if service.problem:
             return EnvironmentFault(f"{service.service} cannot start: {service.problem}", "Then run `votesync up` again.")
         lines = last_lines(self.engine, self.project, service.service)
-        said = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
+        excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
         problem = EnvironmentFault if service.exit_code == _ENVIRONMENT else CommandFailed
         return problem(
-            f"{service.service} exited{code}. Its last lines:{said}",
+            f"{service.service} exited{code}. Its last lines:{excerpt}",
             "Fix the cause and run `votesync up` again; `votesync doctor` checks this machine.",
         )
 

@@ -256,13 +256,13 @@ class Cluster:
             raise error.with_traceback(None) from None  # what went wrong is said; where in a verb tells nobody more
 
     def _act(self, verb: Callable[..., Any], which: Iterable[Node]) -> list[int]:
-        return [int(said.facts["id"]) for said in self._call(verb, [str(node) for node in which])]
+        return [int(result.facts["id"]) for result in self._call(verb, [str(node) for node in which])]
 
     def _guarded(self) -> subprocess.Popen[bytes]:
         """A process that removes the cluster if this one dies before it does so: then its input ends without a line."""
         read = "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"
         guard = ["/bin/sh", "-c", 'read -r _ || exec "$@"', "votesync"] if platform.IS_POSIX else [sys.executable, "-c", read]
-        words = [sys.executable, "-m", "votesync_cli", "--file", str(self._common.file), "--engine", str(self._common.engine)]
+        words = [sys.executable, "-P", "-m", "votesync_cli", f"--file={self._common.file}", f"--engine={self._common.engine}"]
         return subprocess.Popen(
             [*guard, *words, "down"],
             stdin=subprocess.PIPE,

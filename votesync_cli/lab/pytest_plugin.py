@@ -44,10 +44,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _options(item: pytest.Item) -> dict[str, Any]:
     """The arguments of all markers of a test; its own ones win over those of its class and its module."""
-    found: dict[str, Any] = {"node": item.config.getoption("--votesync-node")}
+    options: dict[str, Any] = {"node": item.config.getoption("--votesync-node")}
     for marker in reversed(list(item.iter_markers("votesync"))):
-        found |= marker.kwargs
-    return found
+        options |= marker.kwargs
+    return options
 
 
 @pytest.fixture
@@ -106,9 +106,9 @@ def _evidence(cluster: Cluster) -> Iterator[tuple[str, str]]:
 
     for title, tell in ("verify", verdict), (f"tail -n {LAST_ROUNDS}", lambda: cluster.tail(LAST_ROUNDS)):
         try:
-            told = tell()
+            excerpt = tell()
         except VotesyncError as error:
-            told = f"{error.message} {error.hint}"
-        if told.strip():
-            yield f"votesync {title}", told.strip("\n")
+            excerpt = f"{error.message} {error.hint}"
+        if excerpt.strip():
+            yield f"votesync {title}", excerpt.strip("\n")
     yield "recorded run", f"cd {platform.quoted(str(cluster.directory))} && votesync report --run latest"

@@ -10,7 +10,7 @@ from typing import Any
 
 from votesync_cli.common import Common
 from votesync_cli.errors import CommandFailed
-from votesync_cli.lab.demo.scenarios import PROOF, SCENARIOS, SEATS, Step
+from votesync_cli.lab.demo.scenarios import PROOF, SCENARIOS, SEATS, DemoStep
 from votesync_cli.live import command
 
 MOST_OUTPUT = 1500  # characters
@@ -23,7 +23,7 @@ class Lesson:
 
     def __init__(self, common: Common, stage: Stage, tell: Callable[[dict[str, Any] | None], None]) -> None:
         self._common, self._stage, self._tell = common, stage, tell
-        self._steps: Sequence[Step] = ()
+        self._steps: Sequence[DemoStep] = ()
         self._number = 0
         self.shown: dict[str, Any] | None = None
 
@@ -61,15 +61,15 @@ class Lesson:
         self._tell(self.shown)
 
 
-def _program(step: Step) -> str:
+def _program(step: DemoStep) -> str:
     return shlex.split(step.command)[0]
 
 
-def _is_ours(step: Step) -> bool:
+def _is_ours(step: DemoStep) -> bool:
     return _program(step) == "votesync"
 
 
-def _done(common: Common, step: Step) -> str:
+def _done(common: Common, step: DemoStep) -> str:
     """Run a step; returns the end of what it printed."""
     words = shlex.split(step.command)
     if _is_ours(step):

@@ -89,17 +89,17 @@ def _links(source: Document, services: Sequence[Service], nodes: Mapping[str, No
 
     Raises: ComposeFileError where they do not lead to the nodes.
     """
-    found = [service for service in services if service.role == "links"]
-    if not found:
+    links = [service for service in services if service.role == "links"]
+    if not links:
         return {}
-    for other in found[1:]:
-        source.fail(("services", other.name), f"{other.name}: {found[0].name} already links the nodes.", "Remove one of them.")
-    config = _config(source, found[0], LinksConfig.from_env)
+    for other in links[1:]:
+        source.fail(("services", other.name), f"{other.name}: {links[0].name} already links the nodes.", "Remove one of them.")
+    config = _config(source, links[0], LinksConfig.from_env)
     clients = {node.node: Address(name, node.client_address.port) for name, node in nodes.items()}
     peers = {node.node: Address(name, node.peer_address.port) for name, node in nodes.items()}
-    for variable, told, actual in (("NODES", config.nodes, clients), ("PEERS", config.peers, peers)):
-        if told != actual:
-            _fail(source, found[0], variable, f"{variable} must be {format_peers(actual)}")
+    for variable, declared, actual in (("NODES", config.nodes, clients), ("PEERS", config.peers, peers)):
+        if declared != actual:
+            _fail(source, links[0], variable, f"{variable} must be {format_peers(actual)}")
     return config.links
 
 

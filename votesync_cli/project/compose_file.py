@@ -18,25 +18,11 @@ from votesync_cli.project import merging
 from votesync_cli.project.checks import check_services, unknown_variables
 from votesync_cli.project.document import FLATTEN, MEND, Document
 from votesync_cli.project.reader import is_active, read_service, unread
-from votesync_cli.project.services import Build, ComposeProject, Healthcheck, Mount, Port, Role, Service
-from votesync_cli.project.sources import Sources
+from votesync_cli.project.services import ComposeProject, Role, Service
+from votesync_cli.project.sources import ComposeSources
 from votesync_cli.project.spec import ClusterSpec, client_service, node_service, project_name
 
-__all__ = [
-    "Authorship",
-    "Build",
-    "ComposeProject",
-    "Healthcheck",
-    "Mount",
-    "Port",
-    "Role",
-    "Service",
-    "authorship",
-    "load",
-    "name_of",
-    "parse",
-    "render",
-]
+__all__ = ["ComposeProject", "Service", "authorship", "load", "name_of", "parse", "render"]
 
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
@@ -108,7 +94,7 @@ def _escaped(value: object) -> object:
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def load(sources: Sources, project: str | None = None, text: str | None = None) -> ComposeProject:
+def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
     """Read a project's compose files. `project` is its name if it was given one; `text` is what the first file will say.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
@@ -119,11 +105,11 @@ def load(sources: Sources, project: str | None = None, text: str | None = None) 
     source = Document(texts[0], sources.main.name, environment)
     for path, more in zip(sources.files[1:], texts[1:], strict=True):
         source.add(more, path.name)
-    found = _project(source, sources.files, name, environment)
-    return replace(found, notes=(*filter(None, [sources.note]), *found.notes))
+    loaded = _project(source, sources.files, name, environment)
+    return replace(loaded, notes=(*filter(None, [sources.note]), *loaded.notes))
 
 
-def name_of(sources: Sources, project: str | None = None) -> str:
+def name_of(sources: ComposeSources, project: str | None = None) -> str:
     """The name of a project by compose's rules, whether it has files or not; those that are damaged do not count.
 
     Raises: UsageError.
@@ -134,8 +120,8 @@ def name_of(sources: Sources, project: str | None = None) -> str:
         return _name(sources, project, ())
 
 
-def _name(sources: Sources, project: str | None, texts: Iterable[str]) -> str:
-    lines = [found[0] for text in texts if (found := _NAMED.search(text))]
+def _name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
+    lines = [match[0] for text in texts if (match := _NAMED.search(text))]
     written = [Document(line, sources.main.name, sources.environment).data["name"] for line in lines]
     return project_name(project, sources.environment, str(next(filter(None, reversed(written)), sources.directory.name)))
 

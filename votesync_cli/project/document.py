@@ -50,9 +50,9 @@ class Document:
 
     def place(self, path: Path) -> tuple[str, int]:
         """The file and the line of what stands at `path`, or of the innermost thing around it that exists."""
-        found = [(*file.find(path), file.name) for file in self._files]
-        deepest = max(depth for depth, _, _ in found)
-        _, line, name = [item for item in found if item[0] == deepest][-1 if deepest == len(path) else 0]
+        candidates = [(*file.find(path), file.name) for file in self._files]
+        deepest = max(depth for depth, _, _ in candidates)
+        _, line, name = [item for item in candidates if item[0] == deepest][-1 if deepest == len(path) else 0]
         return name, line
 
     def line(self, path: Path) -> int:
@@ -94,10 +94,10 @@ class _File:
         """How many steps of `path` exist, and the line of the last one."""
         node, line, depth = self._root, 1, 0
         for step in path:
-            found = self._entry(node, step)
-            if found is None:
+            entry = self._entry(node, step)
+            if entry is None:
                 break
-            line, node = found
+            line, node = entry
             depth += 1
         return depth, line
 
@@ -111,8 +111,8 @@ class _File:
             self._fail(text.count("\n", 0, error.position) + 1, f"the character {chr(error.character)!r} is not allowed.")
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
-            said = ", ".join(filter(None, (error.context, error.problem)))
-            self._fail(mark.line + 1 if mark else 1, f"invalid YAML: {said}.")
+            reason = ", ".join(filter(None, (error.context, error.problem)))
+            self._fail(mark.line + 1 if mark else 1, f"invalid YAML: {reason}.")
         except (ValueError, RecursionError) as error:
             self._fail(1, f"invalid YAML: {error}.")
 

@@ -76,19 +76,21 @@ def open_state_dir(directory: Path) -> str:
         return ""
     with contextlib.suppress(EnvironmentFault):  # a full disk: the next `up` tries again
         write_file(ignore, "*\n")
-    return "" if is_new or not _is_tracked(directory) else (
+    if is_new or not _is_tracked(directory):
+        return ""
+    return (
         f"Git tracks files in {directory.name}, which has journals and may have keys. Let it forget them, but not delete them:"
         f" git rm -r -q --cached {directory.name}"
-    )  # fmt: skip
+    )
 
 
 def _is_tracked(directory: Path) -> bool:
     """Whether a git repository has files of this directory."""
     try:
-        found = subprocess.run(["git", "ls-files", "--", "."], cwd=directory, capture_output=True, check=False, timeout=5.0)
+        tracked = subprocess.run(["git", "ls-files", "--", "."], cwd=directory, capture_output=True, check=False, timeout=5.0)
     except (OSError, subprocess.SubprocessError):  # no git here
         return False
-    return bool(found.stdout)
+    return bool(tracked.stdout)
 
 
 def from_here(path: Path) -> Path:
@@ -173,7 +175,7 @@ def _take_lock(handle: int, path: Path) -> bool:
     return True
 
 
-def check(project: ComposeProject, *, up: bool = False, wait: bool = True) -> None:
+def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = True) -> None:
     """Check that the nodes can continue with the existing files; `up`: the cluster is running, so `down` has to come first.
 
     Without `wait`, a minority may have lost their journals: the others can start, and `replace` needs them.
@@ -274,16 +276,16 @@ def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
 
     Raises: EnvironmentFault.
     """
-    said = []
+    notes = []
     for old, new in _moves(project, stamp):
         try:
             if old.is_file() or (old.is_dir() and any(old.iterdir())):
                 make_directory(new.parent)
                 old.rename(new)
-                said.append(f"Moved {_short(old, project)} to {_short(new, project)}.")
+                notes.append(f"Moved {_short(old, project)} to {_short(new, project)}.")
         except OSError as error:
             raise EnvironmentFault(f"Cannot move {old} to {new}: {error.strerror}.", "Move it yourself.") from None
-    return tuple(said)
+    return tuple(notes)
 
 
 def remove_journals(project: ComposeProject) -> list[str]:
@@ -315,8 +317,8 @@ def _moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
 
 def _data_dirs(project: ComposeProject) -> dict[str, Path]:
     """The nodes' data directories, by service; also those of nodes that the compose file no longer has, if nobody uses them."""
-    found = (project.state_dir / "data").glob("cluster_sync_*") if project.nodes else ()
-    left = {path.name: path for path in sorted(found) if not _is_locked(path)}
+    directories = (project.state_dir / "data").glob("cluster_sync_*") if project.nodes else ()
+    left = {path.name: path for path in sorted(directories) if not _is_locked(path)}
     return left | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
 
 

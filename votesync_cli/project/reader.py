@@ -94,10 +94,10 @@ def _mapping(value: Any) -> dict[str, Any]:
 
 def _pairs(value: Any) -> dict[str, Any]:
     """A mapping, or a list of NAME=value; None where only the name is given."""
-    found = merging.pairs(value)
-    if not isinstance(found, dict):
+    mapping = merging.pairs(value)
+    if not isinstance(mapping, dict):
         raise ValueError("a mapping or a list of NAME=value")
-    return found
+    return mapping
 
 
 def _port(value: Any) -> Port:
@@ -155,11 +155,11 @@ class _Fields:
 
     def pairs(self, key: str) -> dict[str, str | None]:
         """A mapping of texts."""
-        found = self.get(key, _pairs) or {}
-        for name, value in found.items():
+        mapping = self.get(key, _pairs) or {}
+        for name, value in mapping.items():
             if isinstance(value, dict | list):
                 self.fail(f"{name} under `{key}` is {_shown(value)}, but it must be a string or a number", key, name)
-        return {name: None if value is None else spelled(value) for name, value in found.items()}
+        return {name: None if value is None else spelled(value) for name, value in mapping.items()}
 
     def inner(self, key: str) -> _Fields:
         """A mapping inside this one; an empty one where there is none."""
@@ -189,12 +189,12 @@ def read_service(source: Document, name: str, directory: Path, environment: Mapp
     if not simple["image"]:
         fields.fail("has no `image`")
     mounts = fields.items("volumes", lambda item: _mount(item, directory))
-    told = _environment(fields, directory, environment)
+    variables = _environment(fields, directory, environment)
     return Service(
         name=name,
-        role=(role := _role(fields, simple["command"] or (), told)),
-        id=_identity(fields, told) if role != "links" else 0,
-        environment=told,
+        role=(role := _role(fields, simple["command"] or (), variables)),
+        id=_identity(fields, variables) if role != "links" else 0,
+        environment=variables,
         build=_build(fields, directory),
         volumes=tuple({mount.target: mount for mount in mounts}.values()),
         ports=tuple(dict.fromkeys(fields.items("ports", _port))),
@@ -216,19 +216,19 @@ def is_active(source: Document, name: str, environment: Mapping[str, str]) -> bo
     raw = source.data["services"][name]
     if not isinstance(raw, dict) or not raw.get("profiles"):
         return True
-    chosen = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
+    enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
     profiles = _Fields(source, name, ("services", name), raw).get("profiles", _texts) or ()
-    return not chosen.isdisjoint({*profiles, "*"})
+    return not enabled.isdisjoint({*profiles, "*"})
 
 
 def _environment(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> dict[str, str]:
     """What a service is told: the variables of its files, then its own. One without a value is passed on if it is set."""
     given = {name: environment.get(name) if value is None else value for name, value in fields.pairs("environment").items()}
     own = {name: value for name, value in given.items() if value is not None}
-    told: dict[str, str] = dict(own)
+    variables: dict[str, str] = dict(own)
     for path in _env_files(fields, directory):
-        told = variables_of(path, {**own, **environment}, told)
-    return told | own
+        variables = variables_of(path, {**own, **environment}, variables)
+    return variables | own
 
 
 def _env_files(fields: _Fields, directory: Path) -> Iterator[Path]:
@@ -244,7 +244,7 @@ def _env_files(fields: _Fields, directory: Path) -> Iterator[Path]:
             yield path
 
 
-def _role(fields: _Fields, command: tuple[str, ...], told: Mapping[str, str]) -> Role:
+def _role(fields: _Fields, command: tuple[str, ...], variables: Mapping[str, str]) -> Role:
     """What a service is: one of votesync's own programs, or any program that is told its PEERS, which is a node."""
     match command[command.index("node_runtime") + 1 :][:1] if "node_runtime" in command else ():
         case ("node",):
@@ -253,16 +253,16 @@ def _role(fields: _Fields, command: tuple[str, ...], told: Mapping[str, str]) ->
             return "client"
         case ("links",):
             return "links"
-    if "PEERS" in told:
+    if "PEERS" in variables:
         return "node"
     problem = "it is neither a node, which has PEERS in its environment, nor one of votesync's clients"
     return fields.fail(problem, "command", hint="Move other services to a compose file of their own.")
 
 
-def _identity(fields: _Fields, told: Mapping[str, str]) -> int:
-    text = told.get("ID", "")
+def _identity(fields: _Fields, variables: Mapping[str, str]) -> int:
+    text = variables.get("ID", "")
     if not (text.isascii() and text.isdigit() and len(text) < 10):
-        problem = f"its ID is {text!r}" if "ID" in told else "it has no ID"
+        problem = f"its ID is {text!r}" if "ID" in variables else "it has no ID"
         fields.fail(problem, "environment", "ID", hint="Give each service a unique whole number, starting from 0.")
     return int(text)
 

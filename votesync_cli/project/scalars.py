@@ -27,7 +27,7 @@ def plain(text: str) -> Scalar:
         return shown
     digits = text.replace("_", "") if text[:1] in "+-0123456789" else text
     if (match := _INTEGER.fullmatch(digits)) is not None:
-        number = next(int(match[1] + found, base) for found, base in zip(match.groups()[1:], _BASES, strict=True) if found)
+        number = next(int(match[1] + group, base) for group, base in zip(match.groups()[1:], _BASES, strict=True) if group)
         if -(1 << 63) <= number < 1 << 64:
             return number
     return float(digits) if _FLOAT.fullmatch(digits) else text

@@ -109,13 +109,13 @@ class Service:
 
         A client that runs is not recreated because nodes come or go: `NODES` is what a new one starts with.
         """
-        said = {name: value for name, value in asdict(self).items() if name != "depends_on"}
+        configuration = {name: value for name, value in asdict(self).items() if name != "depends_on"}
         if self.role == "client":
-            said["environment"] = {name: value for name, value in self.environment.items() if name != "NODES"}
+            configuration["environment"] = {name: value for name, value in self.environment.items() if name != "NODES"}
         if not self.working_dir:
-            del said["working_dir"]  # services from before there was one keep their hash
+            del configuration["working_dir"]  # services from before there was one keep their hash
         # A directory is the same by all its names.
-        return hashlib.sha256(json.dumps(said, sort_keys=True, default=_resolved).encode()).hexdigest()
+        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolved).encode()).hexdigest()
 
     def host_path(self, target: str) -> Path | None:
         """The directory of the host that this service sees at `target`; None if nothing is mounted there."""
@@ -219,8 +219,8 @@ class ComposeProject:
     @property
     def shared_dir(self) -> Path:
         """The directory on the host of what belongs to all: the histories, the marks, and the file or its copies."""
-        found = self.nodes[0].shared_dir or self.directory / "shared_data"
-        return found.parent if self.has_copies else found
+        directory = self.nodes[0].shared_dir or self.directory / "shared_data"
+        return directory.parent if self.has_copies else directory
 
     @property
     def outputs(self) -> Mapping[int, Path]:
@@ -231,8 +231,8 @@ class ComposeProject:
     @property
     def output(self) -> Path:
         """The shared file, or the furthest copy as of now."""
-        found = list(self.outputs.values())
-        return max(found, key=_size) if len(found) > 1 else found[0]
+        copies = list(self.outputs.values())
+        return max(copies, key=_size) if len(copies) > 1 else copies[0]
 
     @property
     def state_dir(self) -> Path:
@@ -266,10 +266,10 @@ class ComposeProject:
 
         Raises: UsageError.
         """
-        found = self.find(text)
-        if found.role != "node":
-            raise UsageError(f"{found.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
-        return found
+        service = self.find(text)
+        if service.role != "node":
+            raise UsageError(f"{service.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
+        return service
 
 
 def _resolved(path: Path) -> str:

@@ -24,7 +24,7 @@ OVERRIDES = (
 
 
 @dataclass(frozen=True, slots=True)
-class Sources:
+class ComposeSources:
     """The files of a project, each over those before it. The first is the one that votesync writes; it may not exist yet.
 
     `environment` has the variables of this process and, behind them, those of `.env`. `note` says which file was passed over.
@@ -45,7 +45,7 @@ class Sources:
         return self.main.parent
 
 
-def find(file: Path | None, environment: Mapping[str, str]) -> Sources:
+def find(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
     """The files of the project in the current directory, or `file` alone if one is named.
 
     Raises: ComposeFileError where `.env` is damaged, EnvironmentFault where it cannot be read.
@@ -61,7 +61,7 @@ def find(file: Path | None, environment: Mapping[str, str]) -> Sources:
         files = [*(there or [here / DEFAULT_FILE])[:1], *over[:1]]
         if len(there) > 1:
             note = f"{there[1].name} is ignored, because docker compose prefers {there[0].name}."
-    return Sources(tuple(files), _with_files(variables, files[0].parent), note)
+    return ComposeSources(tuple(files), _with_files(variables, files[0].parent), note)
 
 
 def _here(environment: Mapping[str, str]) -> Path:
@@ -82,11 +82,11 @@ def _with_files(environment: Mapping[str, str], directory: Path) -> dict[str, st
     named = [part for part in environment.get("COMPOSE_ENV_FILES", "").split(",") if part]
     if not named and environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in {"1", "t", "true"}:
         return dict(environment)
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for path in [_here(environment) / part for part in named] or [directory / ".env"]:
         if named or path.is_file():
-            found = variables_of(path, environment, found)
-    return found | dict(environment)
+            variables = variables_of(path, environment, variables)
+    return variables | dict(environment)
 
 
 def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
@@ -95,9 +95,11 @@ def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str
     Raises: ComposeFileError, EnvironmentFault.
     """
     try:
-        found = read_variables(path.read_text(encoding="utf-8", errors="surrogateescape"), environment.get, before)
+        variables = read_variables(path.read_text(encoding="utf-8", errors="surrogateescape"), environment.get, before)
     except OSError as error:
         raise EnvironmentFault(f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or remove it.") from None
-    if isinstance(found, BadLine):
-        raise ComposeFileError(path.name, found.line, f"{found.problem}.", "docker compose cannot read that line either.")
-    return found
+    if isinstance(variables, BadLine):
+        raise ComposeFileError(
+            path.name, variables.line, f"{variables.problem}.", "docker compose cannot read that line either."
+        )
+    return variables

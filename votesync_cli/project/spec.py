@@ -221,9 +221,9 @@ class ClusterSpec(Tunables):
     def foreign_environment(self, node: int) -> dict[str, str]:
         """The environment of a node that is not votesync's own: it reaches the others through the links."""
         own = self.node_environment(node)
-        told = {name: own[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
+        shared = {name: own[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
         links = {target: address for (source, target), address in self.links().items() if source == node}
-        return told | {"PEERS": format_peers(parse_peers("PEERS", own["PEERS"]) | links)}
+        return shared | {"PEERS": format_peers(parse_peers("PEERS", own["PEERS"]) | links)}
 
     def links(self) -> dict[tuple[int, int], Address]:
         """Where the link from one node to another begins."""

@@ -69,18 +69,18 @@ def _expanded(inner: str, lookup: Lookup) -> str:
     how = _HOW.match(inner, name.end()) if name is not None else None
     if name is None or (how is None and name.end() < len(inner)):
         raise ValueError(f"${{{inner}}} is no variable")
-    found = lookup(name[0])
+    replacement = lookup(name[0])
     if how is None:
-        return found or ""
-    word, is_there = inner[how.end() :], bool(found) if how[0].startswith(":") else found is not None
+        return replacement or ""
+    word, is_there = inner[how.end() :], bool(replacement) if how[0].startswith(":") else replacement is not None
     match how[0][-1]:
         case "+":
             return substituted(word, lookup) if is_there else ""
         case "-":
-            return found or "" if is_there else substituted(word, lookup)
+            return replacement or "" if is_there else substituted(word, lookup)
     if not is_there:
         raise Unset(name[0], substituted(word, lookup))
-    return found or ""
+    return replacement or ""
 
 
 def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict[str, str] | BadLine:
@@ -88,10 +88,10 @@ def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict
 
     Where the file uses variables, what `lookup` finds counts more.
     """
-    found = dict(before)
+    variables = dict(before)
 
-    def known(name: str) -> str | None:
-        return found.get(name) if (value := lookup(name)) is None else value
+    def value_of(name: str) -> str | None:
+        return variables.get(name) if (value := lookup(name)) is None else value
 
     text, at = text.removeprefix("\ufeff"), 0
     while (at := _statement(text, at)) < len(text):
@@ -103,13 +103,13 @@ def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict
         at = key.end()
         if key[2] not in {"=", ":"}:  # a name alone passes on what is set
             if (value := lookup(name)) is not None:
-                found[name] = value
+                variables[name] = value
             continue
         try:
-            found[name], at = _value(text, at, known)
+            variables[name], at = _value(text, at, value_of)
         except (Unset, ValueError) as error:
             return BadLine(line, str(error))
-    return found
+    return variables
 
 
 def _statement(text: str, at: int) -> int:
@@ -137,5 +137,5 @@ def _value(text: str, at: int, lookup: Lookup) -> tuple[str, int]:
     return value, closed.end()
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    return _MEANING[found[1]] if found[1] else chr(int(found[2], 8))
+def _unescaped(match: re.Match[str]) -> str:
+    return _MEANING[match[1]] if match[1] else chr(int(match[2], 8))

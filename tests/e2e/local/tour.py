@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.waiting import LIMIT
-from votesync_cli.lab.demo.scenarios import SCENARIOS, Step
+from votesync_cli.lab.demo.scenarios import SCENARIOS, DemoStep
 
 ROOT = Path(__file__).resolve().parents[3]
 TOUR = ROOT / "docs" / "TOUR.md"
@@ -90,7 +90,7 @@ def retold(page: str) -> str:
     return page
 
 
-def _told(step: Step, shown: Mapping[str, str], *, takes_seats: bool) -> str:
+def _told(step: DemoStep, shown: Mapping[str, str], *, takes_seats: bool) -> str:
     """A step as a paragraph, its commands, what they print, and another paragraph."""
     words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.words, step.look))
     command = step.command + (f" | grep {step.only}" if step.only else "")

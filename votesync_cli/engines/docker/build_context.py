@@ -100,11 +100,11 @@ def write_context(directory: Path) -> None:
             if not file.is_file() or file.read_bytes() != data:
                 file.write_bytes(data)
                 give(file)
-        for found in directory.rglob("*"):
-            if found.is_file() and found.relative_to(directory).as_posix() not in files:
-                found.unlink()
+        for file in directory.rglob("*"):
+            if file.is_file() and file.relative_to(directory).as_posix() not in files:
+                file.unlink()
             else:
-                found.chmod(0o755 if found.is_dir() else 0o644)
+                file.chmod(0o755 if file.is_dir() else 0o644)
     except OSError as error:
         raise unusable(directory, error) from None
 
@@ -123,8 +123,8 @@ def node_sources() -> Iterator[tuple[str, bytes]]:
 
     Raises: EnvironmentFault where the installation is damaged.
     """
-    found = importlib.util.find_spec("node_runtime")
-    places = list(found.submodule_search_locations or ()) if found is not None else []
+    spec = importlib.util.find_spec("node_runtime")
+    places = list(spec.submodule_search_locations or ()) if spec is not None else []
     if not places:
         raise EnvironmentFault("The package node_runtime is not installed.", "Install votesync again.")
     root = Path(places[0])

@@ -12,7 +12,8 @@ from typing import Any
 from node_runtime import platform
 from votesync_cli.engines.base import ENDED, Observed
 from votesync_cli.engines.docker import labels
-from votesync_cli.project.compose_file import ComposeProject, Healthcheck, Service
+from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import Healthcheck
 
 UNLABELLED = "label=disable"
 _SECOND = 1_000_000_000  # nanoseconds
@@ -101,20 +102,20 @@ def observed(
     the service with now: a container that compose started with one of them is up to date.
     """
     config, state = inspected["Config"], inspected["State"]
-    said = config.get("Labels") or {}
-    service = next((item for item in project.services if item.name == said.get(labels.SERVICE)), None)
+    own_labels = config.get("Labels") or {}
+    service = next((item for item in project.services if item.name == own_labels.get(labels.SERVICE)), None)
     environment = dict(item.partition("=")[::2] for item in config.get("Env") or ())
-    role = said.get(labels.ROLE) or _role(config.get("Cmd") or ()) or (service.role if service is not None else "")
-    identity = said.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
+    role = own_labels.get(labels.ROLE) or _role(config.get("Cmd") or ()) or (service.role if service is not None else "")
+    identity = own_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
     if not role or not identity.isdigit():
         return None
-    config_hash = said.get(labels.HASH, "")
+    config_hash = own_labels.get(labels.HASH, "")
     if not config_hash and service is not None and any(compose_hashes):
-        theirs = str(said.get(labels.COMPOSE_HASH, ""))
+        theirs = str(own_labels.get(labels.COMPOSE_HASH, ""))
         config_hash = service.config_hash if theirs in compose_hashes else theirs
     status = str(state.get("Status", ""))
     return Observed(
-        service=str(said.get(labels.SERVICE, "")),
+        service=str(own_labels.get(labels.SERVICE, "")),
         role=role,
         id=int(identity),
         state="dead" if status == "removing" else status,

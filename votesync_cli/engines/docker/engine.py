@@ -8,11 +8,11 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from votesync_cli.engines.base import Finished, LogLine, Observed, Progress, Sieve
+from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Progress, Sieve
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
 from votesync_cli.engines.docker.connection import open_api, says
@@ -20,7 +20,7 @@ from votesync_cli.engines.docker.create import create_request, observed
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside, run_in
 from votesync_cli.engines.docker.fitness import check_mounts, unfit
 from votesync_cli.engines.docker.image import ensure_images, find_image
-from votesync_cli.engines.docker.logs import Follower, Source, history, labelled_service, last_lines, raw_log
+from votesync_cli.engines.docker.logs import LogFollower, Source, history, labelled_service, last_lines, raw_log
 from votesync_cli.engines.docker.sdk_errors import NotFrozen, fault_from_text, translated
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.project.compose_file import ComposeProject, Service
@@ -39,7 +39,7 @@ def _to_its_end(call: Callable[[], T]) -> T:
         return pool.submit(call).result()
 
 
-class DockerEngine:
+class DockerEngine(Engine):
     """`Engine` for a Docker Engine; use `DockerEngine.connect()` to get one."""
 
     name = "docker"
@@ -97,7 +97,7 @@ class DockerEngine:
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
             )
-        hashes = [known[service.name] for known in self._hashes(project) if service.name in known]
+        hashes = [by_service[service.name] for by_service in self._hashes(project) if service.name in by_service]
         request = create_request(
             project,
             service,
@@ -154,14 +154,6 @@ class DockerEngine:
             if labelled_service(summary) == name:
                 self._remove(str(summary["Id"]), name)
 
-    def homes(self, project: ComposeProject) -> Mapping[str, str]:
-        """All services are on this machine."""
-        return {}
-
-    def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Nothing to do: the caller has the files."""
-        return ()
-
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, and the network unless somebody else uses it."""
         removed = []
@@ -180,7 +172,7 @@ class DockerEngine:
         """All services of the project that exist, nodes first."""
         from docker.errors import NotFound
 
-        found = []
+        services = []
         for summary in self._summaries(project):
             with translated(f"inspect {labelled_service(summary)}"):
                 try:
@@ -188,28 +180,16 @@ class DockerEngine:
                 except NotFound:
                     continue  # removed meanwhile
             unlabelled = labels.HASH not in (summary.get("Labels") or {})
-            hashes = [known.get(labelled_service(summary), "") for known in self._hashes(project)] if unlabelled else []
+            hashes = (
+                [by_service.get(labelled_service(summary), "") for by_service in self._hashes(project)] if unlabelled else []
+            )
             item = observed(project, inspected, reachable=self._own_kernel and not self._rootless, compose_hashes=hashes)
             if item is not None:
-                found.append(item)
-        return sorted(found, key=lambda item: (item.role == "client", item.id, item.service))
-
-    def fetch(self, project: ComposeProject) -> Sequence[str]:
-        """Nothing to do: the containers mount this machine's directories."""
-        return ()
-
-    def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
-        """Nothing: the file is on this machine."""
-        return b""
+                services.append(item)
+        return sorted(services, key=lambda item: (item.role == "client", item.id, item.service))
 
     def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
+        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
         """The lines of these services: the existing ones in order of time, then, with `follow`, new ones."""
 
@@ -221,7 +201,7 @@ class DockerEngine:
             }
 
         if follow:
-            yield from Follower(self._api, find).lines(since)
+            yield from LogFollower(self._api, find).lines(since)
             return
         for source, stamped in history(self._api, list(find()), since):
             yield LogLine(source.service, stamped.line, stamped.at / 1e9)
@@ -261,8 +241,8 @@ class DockerEngine:
         if self._own_kernel and summary.get("State") == "running":
             with translated(f"inspect {name}"):
                 inspected = self._api.inspect_container(container)
-            told = dict(item.partition("=")[::2] for item in inspected["Config"].get("Env") or ())
-            answer = ask_directly(inspected["State"]["Pid"], told.get("DATA_DIR", "/data"), name, request, timeout)
+            environment = dict(item.partition("=")[::2] for item in inspected["Config"].get("Env") or ())
+            answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
             if answer is not None:
                 self._direct = True
                 return answer
@@ -282,8 +262,8 @@ class DockerEngine:
     def _all(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """Every container with the project's label, ours or not."""
         with translated("list the containers"):
-            found: Sequence[Mapping[str, Any]] = self._api.containers(all=True, filters=labels.of_project(project))
-        return found
+            containers: Sequence[Mapping[str, Any]] = self._api.containers(all=True, filters=labels.of_project(project))
+        return containers
 
     def _summaries(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """The containers of the project's services, ours only."""
@@ -291,10 +271,10 @@ class DockerEngine:
 
     def _summary(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
         """A service's container, as listed by the engine; a running one if there are several."""
-        found = [item for item in self._summaries(project) if labelled_service(item) == name]
-        if not found:
+        containers = [item for item in self._summaries(project) if labelled_service(item) == name]
+        if not containers:
             raise CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
-        return max(found, key=lambda item: (item.get("State") in {"running", "paused"}, item.get("Created", 0)))
+        return max(containers, key=lambda item: (item.get("State") in {"running", "paused"}, item.get("Created", 0)))
 
     def _container(self, project: ComposeProject, name: str) -> str:
         return str(self._summary(project, name)["Id"])
@@ -333,10 +313,10 @@ class DockerEngine:
 
     def _networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         with translated("list the networks"):
-            found: Sequence[Mapping[str, Any]] = self._api.networks(
+            networks: Sequence[Mapping[str, Any]] = self._api.networks(
                 filters=labels.of_project(project, f"{labels.NETWORK}=default")
             )
-        return found
+        return networks
 
     def _ensure_network(self, project: ComposeProject) -> None:
         if self._networks(project):

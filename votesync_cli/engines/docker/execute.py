@@ -50,8 +50,8 @@ def ask_inside(run: Callable[[Sequence[str]], Finished], name: str, request: dic
         answer = json.loads(done.stdout.splitlines()[-1])
         if isinstance(answer, dict):
             return answer
-    said = " ".join((done.stderr or done.stdout).decode("utf-8", "replace").split()[-40:]) or f"exit code {done.code}"
-    raise CommandFailed(f"{name} does not respond: {said}.", "See `votesync ps`.")
+    reason = " ".join((done.stderr or done.stdout).decode("utf-8", "replace").split()[-40:]) or f"exit code {done.code}"
+    raise CommandFailed(f"{name} does not respond: {reason}.", "See `votesync ps`.")
 
 
 def run_in(api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float) -> Finished:

@@ -21,7 +21,8 @@ from votesync_cli.engines.docker.build_context import (
 )
 from votesync_cli.engines.docker.sdk_errors import LOCAL, fault, fault_from_text, known_fault, translated
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.project.compose_file import Build, ComposeProject
+from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import Build
 
 if TYPE_CHECKING:
     from docker.api.client import APIClient
@@ -66,10 +67,10 @@ def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
 
     with translated(f"inspect the image {name}"):
         try:
-            found: Mapping[str, Any] = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
+            image: Mapping[str, Any] = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
         except (ImageNotFound, NotFound):
             return None
-        return found
+        return image
 
 
 def _wanted(context: Path) -> tuple[str, dict[str, str]]:
@@ -96,15 +97,12 @@ def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, conten
     return bool(layers[: len(below)] == below)
 
 
-def _ensure_present(api: APIClient, name: str, progress: Progress, hint: str) -> str:
-    found = find_image(api, name)
-    if found is None:
+def _ensure_present(api: APIClient, name: str, progress: Progress, hint: str) -> None:
+    if find_image(api, name) is None:
         progress(f"Pulling the image {name}")
         _pull(api, name, progress, hint)
-        found = find_image(api, name)
-    if found is None:
-        raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
-    return str(found["Id"])
+        if find_image(api, name) is None:
+            raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
 
 
 def _pull(api: APIClient, name: str, progress: Progress, hint: str) -> None:
@@ -150,26 +148,26 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str], p
 
 
 def _follow(api: APIClient, stream: Iterable[Mapping[str, Any]], build: Build, progress: Progress) -> None:
-    said: list[str] = []
+    output: list[str] = []
     for event in stream:
         text = str(event.get("stream", ""))
-        said.append(text)
+        output.append(text)
         step = _STEP.match(text)
         if step:
             progress(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
         if "error" in event:
-            _remove_half(api, "".join(said))
-            raise _build_fault(str(event["error"]), "".join(said), build)
+            _remove_half(api, "".join(output))
+            raise _build_fault(str(event["error"]), "".join(output), build)
 
 
-def _remove_half(api: APIClient, said: str) -> None:
+def _remove_half(api: APIClient, output: str) -> None:
     """Remove the layers that a failed build has left, last first; `docker images` would list them as <none>.
 
     Neither the base image nor the layers of earlier builds are removed, and nothing that is in use.
     """
     from docker.errors import DockerException
 
-    for step in reversed(re.split(r"^Step \d+/\d+ : ", said, flags=re.MULTILINE)[1:-1]):
+    for step in reversed(re.split(r"^Step \d+/\d+ : ", output, flags=re.MULTILINE)[1:-1]):
         made = _MADE.findall(step)
         if not made or step[:4].upper() == "FROM" or "\n ---> Using cache\n" in step:
             return
@@ -179,13 +177,13 @@ def _remove_half(api: APIClient, said: str) -> None:
             return  # why the build failed is what matters
 
 
-def _build_fault(error: str, said: str, build: Build) -> VotesyncError:
+def _build_fault(error: str, output: str, build: Build) -> VotesyncError:
     base = build.args.get("BASE_IMAGE") or "its base"
     if f"non-zero code: {NO_PYTHON}" in error:
         return EnvironmentFault(f"The image {base} has no Python 3.11 or newer.", f"{_BASE_HINT}.")
     if re.search(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|unable to find user root', error):
         return EnvironmentFault(f"The image {base} has no shell, which the build needs.", f"{_BASE_HINT} and a shell.")
-    last = (said.strip().splitlines() or ["nothing"])[-1]
+    last = (output.strip().splitlines() or ["nothing"])[-1]
     return known_fault(error, "build the image") or fault_from_text(
         f"{error} (last line of its output: {last[:200]})", "build the image"
     )

@@ -179,7 +179,7 @@ def unframed(pieces: Iterable[bytes]) -> Iterator[bytes]:
         yield b"".join(bodies)
 
 
-class Follower:
+class LogFollower:
     """Follows the logs of a project's containers, each in a separate thread. Call `lines`, nothing else.
 
     `find` lists the containers that exist, and whether each of them runs.
@@ -190,7 +190,7 @@ class Follower:
         self._find = find
         self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
         self._stop = threading.Event()
-        self._found: Mapping[Source, bool] = {}
+        self._sources: Mapping[Source, bool] = {}
         self._read_to: dict[Source, Bookmark] = {}
         self._readers: dict[Source, threading.Thread] = {}
         self._streams: dict[Source, Any] = {}  # those that follow
@@ -208,7 +208,7 @@ class Follower:
                 self._read_to[source].pass_by(stamped)
                 yield LogLine(source.service, stamped.line, stamped.at / 1e9)
             while self._look() or not self._queue.empty() or time.monotonic() < give_up:
-                if any(self._found.values()):
+                if any(self._sources.values()):
                     give_up = time.monotonic() + GRACE
                 yield from self._arrived()
         finally:
@@ -218,8 +218,8 @@ class Follower:
 
     def _look(self) -> bool:
         """Check which containers run, and start reading those that are not being read; returns whether any still is."""
-        self._found = self._find()
-        for source, is_running in self._found.items():
+        self._sources = self._find()
+        for source, is_running in self._sources.items():
             reader = self._readers.get(source)
             if reader is None or (is_running and not reader.is_alive()):
                 self._read_to.setdefault(source, Bookmark())
@@ -228,7 +228,7 @@ class Follower:
                 )
                 self._readers[source].start()
         for source in self._readers:
-            if not self._found.get(source):
+            if not self._sources.get(source):
                 _close(self._streams.pop(source, None))
         return any(reader.is_alive() for reader in self._readers.values())
 
@@ -246,7 +246,7 @@ class Follower:
         """Read on from the last known line until the container has ended, then read the rest without following."""
         try:
             while not self._stop.is_set():
-                is_running = self._found.get(source, False)
+                is_running = self._sources.get(source, False)
                 self._drain(source, follow=is_running)
                 if not is_running:
                     return

@@ -35,104 +35,100 @@ class NotFrozen(EnvironmentFault):
     """The kernel could not freeze a container, as happens on cgroup v1 under load; the next try may work."""
 
 
-class _Known(NamedTuple):
+class _Translation(NamedTuple):
     """A sentence of the Docker Engine, and the error that it becomes; message and hint may use the pattern's groups."""
 
-    pattern: re.Pattern[str]
+    pattern: str
     message: str
     hint: str
     error: type[VotesyncError] = EnvironmentFault
 
 
-def _known(pattern: str, message: str, hint: str, error: type[VotesyncError] = EnvironmentFault) -> _Known:
-    return _Known(re.compile(pattern, re.IGNORECASE | re.DOTALL), message, hint, error)
-
-
-_KNOWN = (
-    _known(
+_TRANSLATIONS = (
+    _Translation(
         r"(?:Bind for |listen tcp\S* |exposing port TCP )\S*?:(?P<port>\d+)\b.*?(?:already allocated|already in use)",
         "Port {port} is already in use.",
         "Publish another one (--publish PORT), or none: `send` and `status` do not need it.",
     ),
-    _known(
+    _Translation(
         r"port is already allocated|address already in use",
         "A published port is already in use.",
         "Publish another one (--publish PORT), or none: `send` and `status` do not need it.",
     ),
-    _known(
+    _Translation(
         r"non-overlapping IPv4 address pool|address pools have been fully subnetted",
         "Docker has no address range left for another network.",
         "Remove unused networks (docker network prune), or extend default-address-pools in Docker's daemon.json.",
     ),
-    _known(
+    _Translation(
         r"no space left on device",
         "The Docker Engine's disk is full.",
         "`docker system df` shows what takes up the space, `docker system prune` frees some.",
     ),
-    _known(
+    _Translation(
         r'container name "/?(?P<name>[^"]+)" is already in use by container "?(?P<id>[0-9a-f]{12})',
         "The container name {name} is taken by container {id}, which is not part of this project.",
         "Remove it (docker rm -f {id}), or give the project another name (-p NAME).",
     ),
-    _known(
+    _Translation(
         r"network with name (?P<name>\S+) already exists",
         "A network named {name} exists, but it does not belong to this project.",
         "Remove it (docker network rm {name}), or give the project another name (-p NAME).",
     ),
-    _known(
+    _Translation(
         r"this node is not a swarm manager",
         "This Docker Engine manages a swarm, but creates no network for it, as happens after `--force-new-cluster`.",
         "Restart Docker on its host: sudo systemctl restart docker.",
     ),
-    _known(
+    _Translation(
         r"(?:Mounts denied|path .* is not shared from the host).*",
         "Docker Desktop has no access to this directory.",
         "Share it under Settings > Resources > File sharing, or move the project below your home directory.",
     ),
-    _known(
+    _Translation(
         r"(?:bind source path does not exist|invalid mount config).*?(?P<path>/\S*)?$",
         "The Docker Engine cannot find the directory {path}.",
         f"A remote engine has no access to this machine's files: use a local one, {LOCAL}.",
     ),
-    _known(
+    _Translation(
         r"(?:cannot allocate memory|out of memory)",
         "There is not enough memory for another container.",
         "Free some memory, or start fewer nodes (--nodes).",
     ),
-    _known(
+    _Translation(
         r"invalid bind address (?:protocol|format)",
         "DOCKER_HOST is not the address of a Docker Engine.",
         f"Set it to something like unix:///var/run/docker.sock, or unset it, {LOCAL}.",
     ),
-    _known(
+    _Translation(
         r"minimum memory limit allowed is (?P<least>\w+)",
         "The compose file gives a service less memory than the minimum of {least}.",
         "Raise its `mem_limit`.",
     ),
-    _known(
+    _Translation(
         r"unable to freeze",
         "The kernel was unable to freeze the container.",
         "Try again when the machine is less busy.",
         NotFrozen,
     ),
-    _known(r"is already paused", "It is already paused.", "Resume it with `votesync unpause`.", CommandFailed),
-    _known(r"is not paused", "It is not paused.", "Nothing needs to be done.", CommandFailed),
-    _known(r"is paused|paused container", "It is paused.", "Resume it with `votesync unpause`.", CommandFailed),
-    _known(r"is not running", "It is not running.", "Start it with `votesync start`.", CommandFailed),
-    _known(r"no such container", "It no longer exists.", "Start the cluster with `votesync up`.", CommandFailed),
+    _Translation(r"is already paused", "It is already paused.", "Resume it with `votesync unpause`.", CommandFailed),
+    _Translation(r"is not paused", "It is not paused.", "Nothing needs to be done.", CommandFailed),
+    _Translation(r"is paused|paused container", "It is paused.", "Resume it with `votesync unpause`.", CommandFailed),
+    _Translation(r"is not running", "It is not running.", "Start it with `votesync start`.", CommandFailed),
+    _Translation(r"no such container", "It no longer exists.", "Start the cluster with `votesync up`.", CommandFailed),
 )
 
 
 def known_fault(text: str, action: str) -> VotesyncError | None:
     """The error for a sentence of the engine that we know; None for any other."""
-    for known in _KNOWN:
-        match = known.pattern.search(text)
+    for translation in _TRANSLATIONS:
+        match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
         if match:
             groups = {name: value or "" for name, value in match.groupdict().items()}
-            message = known.message.format(**groups)
-            if known.error is CommandFailed:
+            message = translation.message.format(**groups)
+            if translation.error is CommandFailed:
                 message = f"Docker could not {action}: {message[0].lower()}{message[1:]}"
-            return known.error(message, known.hint.format(**groups))
+            return translation.error(message, translation.hint.format(**groups))
     return None
 
 

@@ -16,18 +16,18 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
 from node_runtime.net import control
 from node_runtime.net.kept_faults import FAULTS
-from votesync_cli.engines.base import Finished, LogLine, Observed, Progress, Sieve
+from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Progress, Sieve
 from votesync_cli.engines.local import logs, services, state
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.engines.local.ports import LOOPBACK, Reservations, rewriter
-from votesync_cli.engines.local.state import Damaged, Ports, Record, State
+from votesync_cli.engines.local.state import Damaged, LocalState, Ports, Record
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.project_files import locked, make_directory, owner_of
 from votesync_cli.project.services import ComposeProject, Service
@@ -36,7 +36,7 @@ _LOCK_WAIT = 10.0  # seconds that a verb waits for another one to finish its ste
 _HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds
 
 
-class LocalEngine:
+class LocalEngine(Engine):
     """`Engine` for processes on loopback. It keeps the ports that it chose reserved until `close`."""
 
     name = "local"
@@ -60,10 +60,10 @@ class LocalEngine:
         if project.exposed is not None:
             progress(f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Docker's can let them.")
         with self._changing(project) as lifecycle:
-            known = lifecycle.state.ports if lifecycle.state.records else {}
-            lifecycle.state.ports = self._assigned(project, known)
+            previous = lifecycle.state.ports if lifecycle.state.records else {}
+            lifecycle.state.ports = self._assigned(project, previous)
             state.save(_place(project), lifecycle.state)
-            if moved := services.moved_ports(project, known, lifecycle.state.ports):
+            if moved := services.moved_ports(project, previous, lifecycle.state.ports):
                 progress(moved)
 
     def create(self, project: ComposeProject, service: Service) -> None:
@@ -141,14 +141,6 @@ class LocalEngine:
             for left in (place / f"{name}.log", *place.glob(f"{name}.*.exit")):
                 left.unlink(missing_ok=True)
 
-    def homes(self, project: ComposeProject) -> Mapping[str, str]:
-        """All services are on this machine."""
-        return {}
-
-    def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Nothing to do: the caller has the files."""
-        return ()
-
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """End all services that are left and remove the engine's files."""
         place = _place(project)
@@ -171,22 +163,8 @@ class LocalEngine:
         with ThreadPoolExecutor(len(names) or 1) as pool:  # each node may take a while to say whether it is healthy
             return list(pool.map(lambda name: _observed(project, lifecycle, name), names))
 
-    def fetch(self, project: ComposeProject) -> Sequence[str]:
-        """Nothing to do: the files are here."""
-        return ()
-
-    def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
-        """Nothing: the file is on this machine."""
-        return b""
-
     def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
+        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
         """What the services wrote, in the order of time; with `follow`, until all of them have ended."""
 
@@ -246,22 +224,22 @@ class LocalEngine:
             message = f"{name} does not respond: {getattr(error, 'strerror', None) or error}."
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
 
-    def _assigned(self, project: ComposeProject, known: Ports) -> Ports:
-        return services.assign_ports(project.services, known, partial(self._reservations.take, str(_place(project))))
+    def _assigned(self, project: ComposeProject, previous: Ports) -> Ports:
+        return services.assign_ports(project.services, previous, partial(self._reservations.take, str(_place(project))))
 
-    def _held_ports(self, project: ComposeProject, known: State, name: str) -> list[int]:
+    def _held_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
         """The reservations of the project's ports, as descriptors for a service to keep while it runs.
 
         Raises: EnvironmentFault where a port that the service had has been taken meanwhile.
         """
-        for port in known.ports.get(name, {}).values():
+        for port in recorded.ports.get(name, {}).values():
             if not self._reservations.take(str(_place(project)), port):
                 raise EnvironmentFault(
                     f"Port {port} of {name} is now in use by another program.",
                     "Stop that program, or run `votesync down` and `votesync up` to get new ports.",
                 )
         held = self._reservations.held
-        return [held[port] for ports in known.ports.values() for port in ports.values() if port in held]
+        return [held[port] for ports in recorded.ports.values() for port in ports.values() if port in held]
 
     def _lifecycle(self, project: ComposeProject, *, strict: bool = False) -> Lifecycle:
         """The project's services. A damaged state file counts as empty, unless `strict`: then Damaged is raised."""
@@ -271,7 +249,7 @@ class LocalEngine:
         except Damaged:
             if strict:
                 raise
-            return Lifecycle(place, State(str(place)))
+            return Lifecycle(place, LocalState(str(place)))
 
     @contextlib.contextmanager
     def _changing(self, project: ComposeProject) -> Iterator[Lifecycle]:

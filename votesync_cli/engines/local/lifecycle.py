@@ -19,8 +19,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.engines.local.processes import MARK, PART, Seen, look, make_mark, marked, send, service_of
-from votesync_cli.engines.local.state import Record, State, save
+from votesync_cli.engines.local.processes import MARK, PART, MarkedProcess, look, make_mark, marked, send_signal, service_of
+from votesync_cli.engines.local.state import LocalState, Record, save
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL where nobody says otherwise
@@ -51,19 +51,19 @@ echo "supervisor=$!"
 """
 
 
-class Life(NamedTuple):
+class ProcessState(NamedTuple):
     """A service at one moment: `state` in docker's words, its own process, its supervisor, and how it ended."""
 
     state: str
-    own: Seen | None = None
-    supervisor: Seen | None = None
+    own: MarkedProcess | None = None
+    supervisor: MarkedProcess | None = None
     exit_code: int | None = None
 
 
 class Lifecycle:
     """The services of one project. `directory` is where its logs and exit codes are, `state` what is recorded there."""
 
-    def __init__(self, directory: Path, state: State) -> None:
+    def __init__(self, directory: Path, state: LocalState) -> None:
         self.state = state
         self._directory = directory
 
@@ -80,23 +80,23 @@ class Lifecycle:
             raise CommandFailed(f"{name} does not exist.", "Create it with `votesync up`.")
         return self.state.records[name]
 
-    def look(self, name: str) -> Life:
+    def look(self, name: str) -> ProcessState:
         """A service as it is now. The exit code is None where its supervisor died before it could write it."""
         record = self.state.records.get(name)
         mark = make_mark(self.state.directory, name, record.spawn if record is not None else "")
         if record is not None and record.own is not None:
             own, supervisor = _seen(record.own, mark), _seen(record.supervisor, mark)
         else:
-            found = marked(mark)
-            own = next((seen for seen in found if seen.is_service), None)
-            supervisor = next((seen for seen in found if not seen.is_service), None)
+            processes = marked(mark)
+            own = next((seen for seen in processes if seen.is_service), None)
+            supervisor = next((seen for seen in processes if not seen.is_service), None)
         if own is not None:
-            return Life("paused" if own.is_stopped else "running", own, supervisor)
+            return ProcessState("paused" if own.is_stopped else "running", own, supervisor)
         code = _exit_code(self._exit_file(record)) if record is not None else None
         never_ran = record is not None and record.own is None and supervisor is None and code is None
-        return Life("created" if never_ran else "exited", None, supervisor, code)
+        return ProcessState("created" if never_ran else "exited", None, supervisor, code)
 
-    def settled(self, name: str) -> Life:
+    def settled(self, name: str) -> ProcessState:
         """The same, after waiting for the supervisor of a service that has just ended to record its exit code."""
         _await(lambda: (life := self.look(name)).own is not None or life.supervisor is None, _REACTION)
         return self.look(name)
@@ -139,7 +139,7 @@ class Lifecycle:
     def signal(self, name: str, number: signal.Signals) -> bool:
         """Signal the service's own process; False where it has none."""
         own = self.look(name).own
-        return own is not None and send(own, number)
+        return own is not None and send_signal(own, number)
 
     def pause(self, name: str) -> None:
         """SIGSTOP, and wait until it has taken effect.
@@ -172,7 +172,7 @@ class Lifecycle:
         while not self._is_gone(name):
             life = self.look(name)
             for seen in filter(None, (life.supervisor, life.own)):
-                send(seen, signal.SIGKILL)
+                send_signal(seen, signal.SIGKILL)
             if time.monotonic() > deadline:
                 raise EnvironmentFault(
                     f"{name} did not exit after SIGKILL.", "Its disk may be hanging: check `dmesg`, then try again."
@@ -227,7 +227,7 @@ def as_user(user: tuple[int, int] | None) -> dict[str, Any]:
     return {} if user in {None, (os.geteuid(), os.getegid())} else {"user": user[0], "group": user[1], "extra_groups": []}
 
 
-def _seen(pid: int | None, mark: str) -> Seen | None:
+def _seen(pid: int | None, mark: str) -> MarkedProcess | None:
     seen = look(pid) if pid is not None else None
     return seen if seen is not None and seen.mark == mark else None
 

@@ -32,7 +32,7 @@ class _Placed(NamedTuple):
     line: LogLine
 
 
-class Tail:
+class LogTail:
     """A growing file, from shortly before `since` (Unix seconds) on; if it is replaced or truncated, from its new start."""
 
     def __init__(self, service: str, path: Path, since: float = 0.0, sieve: Sieve | None = None) -> None:
@@ -150,12 +150,12 @@ def last_lines(path: Path, count: int) -> list[str]:
     pieces: list[bytes] = []
     try:
         with path.open("rb") as file:
-            left, found = file.seek(0, os.SEEK_END), 0
-            while left > 0 and found <= count:
+            left, feeds = file.seek(0, os.SEEK_END), 0
+            while left > 0 and feeds <= count:
                 size = min(left, _NEAR)
                 left = file.seek(left - size)
                 pieces.append(file.read(size))
-                found += pieces[-1].count(b"\n")
+                feeds += pieces[-1].count(b"\n")
     except FileNotFoundError:
         return []
     lines = b"".join(reversed(pieces)).decode(errors="replace").removesuffix("\n").split("\n")
@@ -170,7 +170,7 @@ def read(
     With `running`, new lines follow until that returns False and everything has been read.
     """
     start = since or 0.0
-    tails = [Tail(service, path, start, sieve) for service, path in paths.items()]
+    tails = [LogTail(service, path, start, sieve) for service, path in paths.items()]
     try:
         yield from _after(start, heapq.merge(*(tail.read() for tail in tails), key=_time))
         if running is not None:
@@ -181,7 +181,7 @@ def read(
             tail.close()
 
 
-def _follow(tails: list[Tail], start: float, running: Callable[[], bool]) -> Iterator[LogLine]:
+def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> Iterator[LogLine]:
     asked = -_LIVENESS
     while True:
         now = time.monotonic()

@@ -18,7 +18,7 @@ MARK = "VOTESYNC_LOCAL"  # directory|service|nonce
 PART = "VOTESYNC_LOCAL_PART"  # set for the service's own process, not for its supervisor
 
 
-class Seen(NamedTuple):
+class MarkedProcess(NamedTuple):
     """A living process of a service: the service's own, or its supervisor. `is_stopped`: SIGSTOP is in force."""
 
     pid: int
@@ -27,7 +27,7 @@ class Seen(NamedTuple):
     is_stopped: bool
 
 
-def look(pid: int) -> Seen | None:
+def look(pid: int) -> MarkedProcess | None:
     """The process with this pid; None where it has ended or was never a service's."""
     try:
         process = psutil.Process(pid)
@@ -36,16 +36,16 @@ def look(pid: int) -> Seen | None:
     except psutil.NoSuchProcess:  # a zombie counts as that too
         return None
     ended = status in {psutil.STATUS_DEAD, psutil.STATUS_ZOMBIE}
-    return None if ended else Seen(pid, mark, is_service, status == psutil.STATUS_STOPPED)
+    return None if ended else MarkedProcess(pid, mark, is_service, status == psutil.STATUS_STOPPED)
 
 
-def marked(prefix: str) -> list[Seen]:
+def marked(prefix: str) -> list[MarkedProcess]:
     """The living processes whose mark starts with `prefix`."""
-    found = (look(pid) for pid in psutil.pids())
-    return [seen for seen in found if seen is not None and seen.mark.startswith(prefix)]
+    processes = (look(pid) for pid in psutil.pids())
+    return [seen for seen in processes if seen is not None and seen.mark.startswith(prefix)]
 
 
-def send(seen: Seen, number: signal.Signals) -> bool:
+def send_signal(seen: MarkedProcess, number: signal.Signals) -> bool:
     """Send a signal to exactly this process; False where it has ended.
 
     Raises: EnvironmentFault where it belongs to another user.
@@ -70,7 +70,7 @@ def make_mark(directory: str, service: str, nonce: str) -> str:
     return f"{directory}|{service}|{nonce}"
 
 
-def service_of(seen: Seen) -> str:
+def service_of(seen: MarkedProcess) -> str:
     """The service that a process belongs to."""
     return seen.mark.rsplit("|", 2)[1]
 

@@ -41,7 +41,7 @@ def own_ports(service: Service) -> dict[str, int]:
     return {name: int(service.environment.get(name) or first + service.id) for name, first in _DEFAULT_PORTS.items()}
 
 
-def assign_ports(services: Sequence[Service], known: Ports, take: Callable[[int, bool], bool]) -> Ports:
+def assign_ports(services: Sequence[Service], previous: Ports, take: Callable[[int, bool], bool]) -> Ports:
     """A port on loopback for each port a node listens on: the same number or the next free one; known ones stay.
 
     Published ports come first and are exactly what the compose file says. `take` reserves a port, which may be a published one.
@@ -49,7 +49,7 @@ def assign_ports(services: Sequence[Service], known: Ports, take: Callable[[int,
     Raises: EnvironmentFault where a published port is taken, or none is left.
     """
     nodes = [service for service in services if service.role != "client"]
-    assigned = {node.name: dict(known.get(node.name, {})) for node in nodes}
+    assigned = {node.name: dict(previous.get(node.name, {})) for node in nodes}
     wanted = [
         (next((public.published for public in node.ports if public.target == port and public.published), None), port, node.name)
         for node in nodes
@@ -58,7 +58,7 @@ def assign_ports(services: Sequence[Service], known: Ports, take: Callable[[int,
     for exact, port, name in sorted(wanted, key=lambda item: item[0] is None):
         if port in assigned[name]:
             continue
-        taken = {mapped for ports in (*known.values(), *assigned.values()) for mapped in ports.values()}
+        taken = {mapped for ports in (*previous.values(), *assigned.values()) for mapped in ports.values()}
         candidates = range(port, LAST_PORT + 1) if exact is None else (exact,)
         free = next((number for number in candidates if number not in taken and take(number, exact is not None)), None)
         if free is None and exact is not None:
@@ -88,17 +88,17 @@ def moved_ports(project: ComposeProject, before: Ports, now: Ports) -> str:
 def environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
     """What the service's process is told: the compose file's environment on loopback, and little of the caller's."""
     rewrite = rewriter(ports)
-    told = {name: os.environ[name] for name in (*_PASSED_ON, *_LIBRARIES) if name in os.environ}
-    told |= {name: rewrite(value) for name, value in service.environment.items()}
-    told |= {variable: str(ports[service.name][port]) for variable, port in own_ports(service).items()}
-    told |= {"BIND": LOOPBACK} if service.role == "node" else {}
+    variables = {name: os.environ[name] for name in (*_PASSED_ON, *_LIBRARIES) if name in os.environ}
+    variables |= {name: rewrite(value) for name, value in service.environment.items()}
+    variables |= {variable: str(ports[service.name][port]) for variable, port in own_ports(service).items()}
+    variables |= {"BIND": LOOPBACK} if service.role == "node" else {}
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}
     if marks := service.environment.get("MARKS_DIR"):
         mounted["MARKS_DIR"] = service.host_path(marks)
     mounted |= {name: service.host_path(service.environment[name]) for name in _KEYS if name in service.environment}
-    told |= {variable: str(path) for variable, path in mounted.items() if path is not None}
-    told["PYTHONUNBUFFERED"] = "1"
-    return told if service.is_foreign else told | {"PYTHONPATH": str(Path(node_runtime.__path__[0]).resolve().parent)}
+    variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
+    variables["PYTHONUNBUFFERED"] = "1"
+    return variables if service.is_foreign else variables | {"PYTHONPATH": str(Path(node_runtime.__path__[0]).resolve().parent)}
 
 
 def command(words: Sequence[str], rewrite: Callable[[str], str], *, is_foreign: bool = False) -> tuple[str, ...]:

@@ -47,7 +47,7 @@ class Record:
 
 
 @dataclass(slots=True)
-class State:
+class LocalState:
     """All of it. `directory` is where it was written: a copy of a project elsewhere does not own its processes."""
 
     directory: str
@@ -59,7 +59,7 @@ class Damaged(EnvironmentFault):
     """The state file cannot be read; what runs can still be found by its mark."""
 
 
-def load(directory: Path) -> State:
+def load(directory: Path) -> LocalState:
     """The state in this directory; an empty one where there is none, or where it is a copy of another project's.
 
     Raises: Damaged, EnvironmentFault.
@@ -68,7 +68,7 @@ def load(directory: Path) -> State:
     try:
         state = _from_json(json.loads(file.read_text("utf-8")))
     except FileNotFoundError:
-        return State(str(directory))
+        return LocalState(str(directory))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise Damaged(
             f"The process record {file} is damaged ({error}).",
@@ -77,11 +77,11 @@ def load(directory: Path) -> State:
     except OSError as error:
         raise unusable(directory, error) from None
     if state.directory != str(directory) and (Path(state.directory) / "state.json").exists():
-        return State(str(directory))
+        return LocalState(str(directory))
     return state
 
 
-def save(directory: Path, state: State) -> None:
+def save(directory: Path, state: LocalState) -> None:
     """Replace the state file.
 
     On a full disk, a state that became shorter is written over the old one, since `down` must not need space to free
@@ -108,13 +108,13 @@ def save(directory: Path, state: State) -> None:
         raise unusable(directory, error) from None
 
 
-def _from_json(data: Any) -> State:
+def _from_json(data: Any) -> LocalState:
     if data["format"] != _FORMAT:
         raise ValueError(f"its format is {data['format']!r}, not {_FORMAT}")
     ports = {
         service: {int(port): int(mapped) for port, mapped in mapping.items()} for service, mapping in data["ports"].items()
     }
-    return State(str(data["directory"]), ports, {name: _record(row) for name, row in data["records"].items()})
+    return LocalState(str(data["directory"]), ports, {name: _record(row) for name, row in data["records"].items()})
 
 
 def _record(row: dict[str, Any]) -> Record:

@@ -20,7 +20,7 @@ _SECOND = 1_000_000_000  # nanoseconds
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Placement:
     """Where a service runs: the value of its host's label, the port of its supervisor, and the network's id.
 
     `authority` identifies whose certificates it accepts.
@@ -33,7 +33,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class File:
+class MountedFile:
     """A config or a secret, and where the service sees it."""
 
     id: str
@@ -53,11 +53,11 @@ def service_name(project: ComposeProject, service: str) -> str:
     return f"{project.name}_{service}"
 
 
-def environment(project: ComposeProject, service: Service, place: Place, run: str) -> dict[str, str]:
+def environment(project: ComposeProject, service: Service, place: Placement, run: str) -> dict[str, str]:
     """What the container is told. Its directories are in its one volume, whatever the compose file mounts where."""
-    said = {name: value for name, value in service.environment.items() if name != "MARKS_DIR"}
-    said |= {"START_IF": "data/state"} if service.role == "node" else {}
-    return said | {
+    variables = {name: value for name, value in service.environment.items() if name != "MARKS_DIR"}
+    variables |= {"START_IF": "data/state"} if service.role == "node" else {}
+    return variables | {
         "CLUSTER": project.cluster,
         "BIND": "0.0.0.0",
         "STATE_DIR": STATE_DIR,
@@ -76,7 +76,7 @@ def environment(project: ComposeProject, service: Service, place: Place, run: st
 
 
 def service_request(
-    project: ComposeProject, service: Service, place: Place, files: Sequence[File], *, image: str, run: str
+    project: ComposeProject, service: Service, place: Placement, files: Sequence[MountedFile], *, image: str, run: str
 ) -> dict[str, Any]:
     """The arguments of `create_service`. `run` names the log: another one, and the service begins a new log."""
     limits = {"MemoryBytes": service.mem_limit, "Pids": service.pids_limit}
@@ -96,7 +96,9 @@ def service_request(
     }
 
 
-def _container(project: ComposeProject, service: Service, place: Place, files: Sequence[File], run: str) -> dict[str, Any]:
+def _container(
+    project: ComposeProject, service: Service, place: Placement, files: Sequence[MountedFile], run: str
+) -> dict[str, Any]:
     """The container, whose processes are root without any capability, since a new volume belongs to root.
 
     It has no healthcheck: it is healthy while its supervisor runs, and a node without a majority must not be restarted for it.
@@ -127,7 +129,7 @@ def _command(service: Service) -> list[str]:
     return ["python3" if word == "python" else word for word in service.command[:1]] + list(service.command[1:])
 
 
-def _labels(project: ComposeProject, service: Service, place: Place) -> dict[str, str]:
+def _labels(project: ComposeProject, service: Service, place: Placement) -> dict[str, str]:
     return {
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
@@ -140,7 +142,7 @@ def _labels(project: ComposeProject, service: Service, place: Place) -> dict[str
     }
 
 
-def _published(service: Service, place: Place) -> list[dict[str, Any]]:
+def _published(service: Service, place: Placement) -> list[dict[str, Any]]:
     """The ports that the service's host opens: that of the supervisor, and those that the compose file publishes."""
     ports = {place.port: place.port} | {port.target: port.published for port in service.ports}
     return [

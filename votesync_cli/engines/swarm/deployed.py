@@ -36,20 +36,20 @@ class Deployed:
     def read(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> Deployed:
         """From an item of `GET /services` and its attempts to run, newest first; `host` has its volume."""
         spec = item["Spec"]
-        told, image = spec["Labels"], str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+        own_labels, image = spec["Labels"], str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
         state, problem = _state(tasks, host.name if host is not None else "any host", image)
         identity = str(((tasks[0]["Status"] if tasks else {}).get("ContainerStatus") or {}).get("ContainerID") or "")
         return cls(
-            service=str(told[labels.SERVICE]),
-            role=str(told[labels.ROLE]),
-            id=int(told[labels.ID]),
-            config_hash=str(told[labels.HASH]),
+            service=str(own_labels[labels.SERVICE]),
+            role=str(own_labels[labels.ROLE]),
+            id=int(own_labels[labels.ID]),
+            config_hash=str(own_labels[labels.HASH]),
             host=host.name if host is not None else "",
             address=host.address if host is not None else "",
-            port=int(told[labels.PORT]),
+            port=int(own_labels[labels.PORT]),
             state=state,
-            client_port=str(told.get(labels.CLIENTS, "")),
-            authority=str(told.get(labels.AUTHORITY, "")),
+            client_port=str(own_labels.get(labels.CLIENTS, "")),
+            authority=str(own_labels.get(labels.AUTHORITY, "")),
             problem=problem,
             container=identity[:12] or None,
         )
@@ -63,10 +63,10 @@ class Deployed:
 def _state(tasks: Sequence[Mapping[str, Any]], host: str, image: str) -> tuple[str, str]:
     if tasks and tasks[0]["Status"]["State"] == "running":
         return "running", ""
-    said = next((str(task["Status"]["Err"]) for task in tasks if task["Status"].get("Err")), "")
-    if "No such image" in said:
+    failure = next((str(task["Status"]["Err"]) for task in tasks if task["Status"].get("Err")), "")
+    if "No such image" in failure:
         return "dead", f"{host} has no image {image}. Load it there: docker save {image} | ssh {host} docker load"
-    return "restarting", f"The swarm has not started it on {host} yet{f': {said}' if said else ''}"
+    return "restarting", f"The swarm has not started it on {host} yet{f': {failure}' if failure else ''}"
 
 
 def to_json(services: Iterable[Deployed]) -> str:

@@ -20,17 +20,17 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import tls
-from votesync_cli.engines.base import ENDED, Finished, LogLine, Observed, Progress, Sieve
+from votesync_cli.engines.base import ENDED, Engine, Finished, LogLine, Observed, Progress, Sieve
 from votesync_cli.engines.local import logs
 from votesync_cli.engines.polling import POLL, each
 from votesync_cli.engines.swarm import labels, mirror
 from votesync_cli.engines.swarm.code import zipped_code
-from votesync_cli.engines.swarm.create import CODE, KEYS, File, Place, service_request
+from votesync_cli.engines.swarm.create import CODE, KEYS, MountedFile, Placement, service_request
 from votesync_cli.engines.swarm.deployed import Deployed, from_json, to_json
 from votesync_cli.engines.swarm.labels import Host
-from votesync_cli.engines.swarm.link import Link, connected
+from votesync_cli.engines.swarm.link import SupervisorLink, connected
 from votesync_cli.engines.swarm.manager import HEARTBEAT_VARIABLE, Manager
-from votesync_cli.engines.swarm.mirror import Found
+from votesync_cli.engines.swarm.mirror import RemoteFile
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.authority import Authority, open_authority
@@ -47,7 +47,7 @@ _LOST = "its journal is gone, and a node that has forgotten its votes must not v
 _CLIENTS = 100  # supervisors of clients have ports that much above those of nodes
 
 
-class SwarmEngine:
+class SwarmEngine(Engine):
     """`Engine` for the hosts of a Docker Swarm."""
 
     name = "swarm"
@@ -61,7 +61,7 @@ class SwarmEngine:
         self._begun = set[str]()  # nodes that had no journal before this engine started them
         self._starter = ThreadPoolExecutor(thread_name_prefix="first-start")
         self._first_starts = list[Future[None]]()
-        self._known: dict[str, Mapping[str, Deployed]] = {}  # by project
+        self._deployed: dict[str, Mapping[str, Deployed]] = {}  # by project
 
     @classmethod
     def connect(cls, timeout: float = 5.0) -> SwarmEngine:
@@ -113,23 +113,23 @@ class SwarmEngine:
     def _silent_hosts(self, project: ComposeProject) -> set[str]:
         """The hosts on which none of the project's services answers. The swarm itself takes minutes to notice that."""
         there = self._look_again(project)
-        said = each(list(there), lambda name: self._ask(project, name, "look", 2.0))
-        return {there[name].host for name in there} - {there[name].host for name in there if not _failed(said[name])}
+        replies = each(list(there), lambda name: self._ask(project, name, "look", 2.0))
+        return {there[name].host for name in there} - {there[name].host for name in there if not _failed(replies[name])}
 
     def homes(self, project: ComposeProject) -> Mapping[str, str]:
         """Where services are or would be created, with the reason."""
         hosts = self._manager.hosts()
-        found = {service.name: labels.host_of(project, service.name, hosts) for service in project.services}
-        told = {name: f"{host.name} has its volume" for name, host in found.items() if host is not None}
-        if len(told) < len(found):
+        placement = {service.name: labels.host_of(project, service.name, hosts) for service in project.services}
+        reasons = {name: f"{host.name} has its volume" for name, host in placement.items() if host is not None}
+        if len(reasons) < len(placement):
             names, start = {host.id: host.name for host in hosts}, labels.place_label(project, "")
             for identity, added in labels.assign(project, hosts, self._silent_hosts(project)).items():
                 for name in (label.removeprefix(start) for label in added):
-                    told[name] = f"{names[identity]} has the fewest {project.service(name).role}s"
-        return told
+                    reasons[name] = f"{names[identity]} has the fewest {project.service(name).role}s"
+        return reasons
 
     def _refuse_namesake(self, project: ComposeProject) -> None:
-        if any(found.authority != _fingerprint(project) for found in self._look_again(project).values()):
+        if any(service.authority != _fingerprint(project) for service in self._look_again(project).values()):
             raise EnvironmentFault(
                 f"A project named {project.name} already runs in this swarm, started from another directory.",
                 "Give this one another name (-p NAME), or remove the other one: `votesync down --engine swarm`.",
@@ -150,15 +150,15 @@ class SwarmEngine:
 
         Raises: CommandFailed where it cannot.
         """
-        there = self._known[project.name].get(host)
+        there = self._deployed[project.name].get(host)
         self._ask(project, name, "reach", 3.0, host=host, port=there.port if there is not None else port)
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
         """All services of the project in the swarm, as their supervisors see them."""
         there = self._look_again(project)
         seen = each(list(there), lambda name: self._observed(project, there[name]))
-        found = [item for item in seen.values() if isinstance(item, Observed)]
-        return sorted(found, key=lambda item: (item.role == "client", item.id))
+        services = [item for item in seen.values() if isinstance(item, Observed)]
+        return sorted(services, key=lambda item: (item.role == "client", item.id))
 
     def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the files of the services that exist, and forget the volumes of all: they get new ones, perhaps elsewhere.
@@ -169,13 +169,13 @@ class SwarmEngine:
             self._manager.mark(project, name, _fingerprint(project), labels.LEFT)  # first: an empty journal must not vote
         start = labels.place_label(project, "")
         existing = [name for name in self._look_again(project) if names is None or name in names]
-        kept = {name for name, said in each(existing, lambda name: self._clear(project, name)).items() if _failed(said)}
+        kept = {name for name, outcome in each(existing, lambda name: self._clear(project, name)).items() if _failed(outcome)}
         for host in self._manager.hosts():
             placed = [label.removeprefix(start) for label in host.labels if label.startswith(start)]
-            chosen = [name for name in placed if names is None or name in names]
-            kept |= {name for name in chosen if name not in existing}
-            if chosen:
-                self._manager.label(host.id, {start + name: None for name in chosen})
+            discarded = [name for name in placed if names is None or name in names]
+            kept |= {name for name in discarded if name not in existing}
+            if discarded:
+                self._manager.label(host.id, {start + name: None for name in discarded})
         self._manager.unmark(project, names)
         left = f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."
         return [left] if kept else []
@@ -188,7 +188,7 @@ class SwarmEngine:
         """Remove what is left in the swarm. The volumes stay on their hosts, and the hosts' labels say which."""
         removed = self._manager.teardown(project)
         shutil.rmtree(_directory(project), ignore_errors=True)
-        self._known.pop(project.name, None)
+        self._deployed.pop(project.name, None)
         return removed
 
     def fetch(self, project: ComposeProject) -> Sequence[str]:
@@ -196,18 +196,20 @@ class SwarmEngine:
         existing = self._look_again(project)
         there = [service for service in project.services if service.name in existing]
         missing = dict[str, str]()
-        for chosen in (mirror.is_history, _is_journal, _is_output):
-            missing |= self._fetch(project, there, chosen)
+        for is_wanted in (mirror.is_history, _is_journal, _is_output):
+            missing |= self._fetch(project, there, is_wanted)
         return list(missing.values())
 
-    def _fetch(self, project: ComposeProject, services: Sequence[Service], chosen: Callable[[str], bool]) -> dict[str, str]:
-        """Copy the files with a `chosen` name; returns why some could not be copied, by service."""
-        found = each([service.name for service in services], lambda name: self._listed(project, name))
-        furthest: dict[Path, tuple[Service, Found]] = {}  # where all nodes write one file, each has its own copy of it here
+    def _fetch(self, project: ComposeProject, services: Sequence[Service], is_wanted: Callable[[str], bool]) -> dict[str, str]:
+        """Copy the files with a `is_wanted` name; returns why some could not be copied, by service."""
+        listings = each([service.name for service in services], lambda name: self._listed(project, name))
+        furthest: dict[
+            Path, tuple[Service, RemoteFile]
+        ] = {}  # where all nodes write one file, each has its own copy of it here
         for service in services:
-            files = found[service.name]
+            files = listings[service.name]
             for file in files if not isinstance(files, VotesyncError) else ():
-                target = mirror.target_of(project, service, file.name) if chosen(file.name) else None
+                target = mirror.target_of(project, service, file.name) if is_wanted(file.name) else None
                 if target is not None and (target not in furthest or file.size > furthest[target][1].size):
                     furthest[target] = service, file
 
@@ -217,16 +219,18 @@ class SwarmEngine:
                 mirror.fetch(link, file, Path(target))
 
         copied = each([str(target) for target in furthest], copy)
-        failed = found | {furthest[Path(target)][0].name: outcome for target, outcome in copied.items() if outcome is not None}
+        failed = listings | {
+            furthest[Path(target)][0].name: outcome for target, outcome in copied.items() if outcome is not None
+        }
         return {
             name: f"The files of {name} are not up to date here: {error.message}"
             for name, error in failed.items()
             if isinstance(error, VotesyncError)
         }
 
-    def _listed(self, project: ComposeProject, name: str) -> list[Found]:
+    def _listed(self, project: ComposeProject, name: str) -> list[RemoteFile]:
         with self._link(project, name) as link:
-            return mirror.listed(link)
+            return mirror.remote_files(link)
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
         """From the first copy that goes on there: each is a prefix of the furthest."""
@@ -234,7 +238,7 @@ class SwarmEngine:
             with contextlib.suppress(VotesyncError), self._link(project, node.name) as link:
                 if piece := link.ask("read", file=mirror.OUTPUT, start=place, wait=wait / len(project.nodes)).body:
                     return piece
-        self._known.pop(project.name, None)  # a node may have moved to another host
+        self._deployed.pop(project.name, None)  # a node may have moved to another host
         return b""
 
     # --- one service ---
@@ -253,12 +257,12 @@ class SwarmEngine:
             raise EnvironmentFault(f"No host has a place for {service.name}.", "See `docker node ls`.")
         port = self._manager.first_port(project) + service.id + (_CLIENTS if service.role == "client" else 0)
         label = host.labels[labels.place_label(project, service.name)]
-        place = Place(label, port, self._manager.network(project), _fingerprint(project))
+        place = Placement(label, port, self._manager.network(project), _fingerprint(project))
         run, image = secrets.token_hex(4), project.base_image or project.image
         request = service_request(project, service, place, self._files(project, service), image=image, run=run)
         is_new = service.role == "node" and bool(service.command) and service.name not in self._manager.marks(project)
         self._manager.create(service.name, request)
-        self._known.pop(project.name, None)
+        self._deployed.pop(project.name, None)
         if is_new:
             self._starting.add(service.name)
             self._first_starts.append(self._starter.submit(self._start_first, project, service.name, run))
@@ -268,17 +272,17 @@ class SwarmEngine:
 
         Raises: CommandFailed for a node whose journal is gone, among others.
         """
-        found = self._look_again(project).get(name)
+        service = self._look_again(project).get(name)
         with self._link(project, name) as link:
-            if link.ask("look").said["state"] != "created" or found is None or found.role != "node":
+            if link.ask("look").header["state"] != "created" or service is None or service.role != "node":
                 link.ask("start", timeout=10.0)
             elif name in self._manager.marks(project):
-                hint = f"Put a new one in its place: `votesync replace {found.id}`."
+                hint = f"Put a new one in its place: `votesync replace {service.id}`."
                 raise CommandFailed(f"{name} cannot start: {_LOST}.", hint)
             else:
                 self._begin(project, name, link)
 
-    def _begin(self, project: ComposeProject, name: str, link: Link) -> None:
+    def _begin(self, project: ComposeProject, name: str, link: SupervisorLink) -> None:
         """Let a node begin its journal: as a first member, or in a seat that was left as one that joins."""
         joins = name in self._manager.marks(project, labels.LEFT)
         self._manager.mark(project, name, _fingerprint(project))  # first: from now on, an empty volume is a lost one
@@ -293,11 +297,11 @@ class SwarmEngine:
         self._begun.add(name)
         with contextlib.suppress(CommandFailed):  # it was removed
             while time.monotonic() < until:
-                found = self._look_again(project).get(name)
-                if found is None or found.state == "dead":
+                service = self._look_again(project).get(name)
+                if service is None or service.state == "dead":
                     break
                 with contextlib.suppress(EnvironmentFault, TimedOut), self._link(project, name) as link:
-                    if str(link.ask("look").said["log"]).endswith(run):
+                    if str(link.ask("look").header["log"]).endswith(run):
                         self._begin(project, name, link)
                         break
                 time.sleep(POLL)
@@ -324,33 +328,27 @@ class SwarmEngine:
         if name in self._look_again(project):
             with contextlib.suppress(VotesyncError):  # its host may be gone for good
                 self._end(project, name)
-                if name in self._begun and all(found.name != "data/state" for found in self._listed(project, name)):
+                if name in self._begun and all(file.name != "data/state" for file in self._listed(project, name)):
                     self._manager.unmark(project, [name])  # it ended before it could vote, so no journal was lost
             self._manager.remove(project, name)
-            self._known.pop(project.name, None)
+            self._deployed.pop(project.name, None)
 
     def _end(self, project: ComposeProject, name: str) -> None:
         """Stop a service for good, and copy the histories that only its volume has."""
         self.stop(project, name, 5.0)
         with self._link(project, name) as link:
-            for found in mirror.listed(link) if project.services else ():
-                if mirror.is_history(found.name):
-                    mirror.fetch(link, found, project.shared_dir / found.name.removeprefix("shared/"))
+            for file in mirror.remote_files(link) if project.services else ():
+                if mirror.is_history(file.name):
+                    mirror.fetch(link, file, project.shared_dir / file.name.removeprefix("shared/"))
 
     # --- what services say ---
 
     def logs(
-        self,
-        project: ComposeProject,
-        names: Sequence[str],
-        *,
-        follow: bool,
-        since: float | None,
-        sieve: Sieve | None = None,
+        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
         """What the services wrote, in the order of time; with `follow`, until all of them have ended."""
         directory = _directory(project)
-        paths = {name: mirror.log_path(directory, name) for name in names}
+        paths = {name: mirror.mirrored_log(directory, name) for name in names}
         each(list(names), lambda name: self._sync(project, name))
         if not follow:
             yield from logs.read(paths, since, None)
@@ -360,7 +358,7 @@ class SwarmEngine:
             threading.Thread(target=self._follow, args=(project, name, over), name=f"log-{name}", daemon=True).start()
 
         def running() -> bool:
-            return any(found.service in names and found.state not in ENDED for found in self.observe(project))
+            return any(service.service in names and service.state not in ENDED for service in self.observe(project))
 
         try:
             yield from logs.read(paths, since, running, sieve)
@@ -370,7 +368,7 @@ class SwarmEngine:
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         """The end of its log."""
         with self._link(project, name) as link:
-            about = link.ask("look").said
+            about = link.ask("look").header
             start = max(0, int(about["log_size"]) - _END)
             text = link.ask("read", file=about["log"], start=start).body.decode(errors="replace")
         lines = text.removesuffix("\n").split("\n") if text else []
@@ -379,7 +377,7 @@ class SwarmEngine:
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """Its log; where its host cannot be reached, what is here of it, and then the error."""
         problem = self._sync(project, name)
-        with contextlib.suppress(FileNotFoundError), mirror.log_path(_directory(project), name).open("rb") as stream:
+        with contextlib.suppress(FileNotFoundError), mirror.mirrored_log(_directory(project), name).open("rb") as stream:
             yield from logs.pieces(stream, 1 << 20)
         if problem is not None:
             raise problem
@@ -392,8 +390,8 @@ class SwarmEngine:
         if words[1:3] != ["-m", "node_runtime"]:
             raise CommandFailed("On other hosts, only votesync's own programs can be run.", "Use `docker exec` on the host.")
         with self._link(project, name) as link:
-            said, output = link.ask("run", stdin, timeout, command=words[3:])
-        return Finished(int(said["code"]), output[: said["stdout"]], output[said["stdout"] :])
+            header, output = link.ask("run", stdin, timeout, command=words[3:])
+        return Finished(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
         """Ask the node's admin socket, through its supervisor."""
@@ -405,16 +403,16 @@ class SwarmEngine:
 
     def _ask(self, project: ComposeProject, name: str, op: str, timeout: float = 10.0, **request: object) -> dict[str, Any]:
         with self._link(project, name) as link:
-            return link.ask(op, b"", timeout, **request).said
+            return link.ask(op, b"", timeout, **request).header
 
     @contextlib.contextmanager
-    def _link(self, project: ComposeProject, name: str) -> Iterator[Link]:
+    def _link(self, project: ComposeProject, name: str) -> Iterator[SupervisorLink]:
         """A connection to the service's supervisor.
 
         Raises: CommandFailed where there is no such service, EnvironmentFault where it cannot be reached.
         """
-        known = self._known.get(project.name, {})
-        service = known[name] if name in known else self._look_again(project).get(name)
+        cached = self._deployed.get(project.name, {})
+        service = cached[name] if name in cached else self._look_again(project).get(name)
         if service is None:
             raise CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
         if not service.address:
@@ -442,16 +440,16 @@ class SwarmEngine:
         note = _directory(project) / "services.json"
         before = _noted(note)
         try:
-            found = self._manager.deployed(project, _HASTE if before else _PATIENCE)
+            services = self._manager.deployed(project, _HASTE if before else _PATIENCE)
         except EnvironmentFault:
             if not before:
                 raise
-            found = before
+            services = before
         with self._noting:
-            if found != _noted(note):
-                write_file(note, to_json(found))
-        self._known[project.name] = {service.service: service for service in found}
-        return self._known[project.name]
+            if services != _noted(note):
+                write_file(note, to_json(services))
+        self._deployed[project.name] = {service.service: service for service in services}
+        return self._deployed[project.name]
 
     def _context(self, project: ComposeProject) -> ssl.SSLContext:
         if project.state_dir not in self._contexts:
@@ -459,15 +457,15 @@ class SwarmEngine:
             self._contexts[project.state_dir] = tls.client_context(keys.ca, keys)
         return self._contexts[project.state_dir]
 
-    def _files(self, project: ComposeProject, service: Service) -> Sequence[File]:
+    def _files(self, project: ComposeProject, service: Service) -> Sequence[MountedFile]:
         """The node's code, and the keys of this service."""
         authority = _authority(project)
         keys = authority.client(service.id) if service.role == "client" else authority.node(service.id)
-        told = [self._manager.file(project, "code", zipped_code(), CODE, is_secret=False)]
+        files = [self._manager.file(project, "code", zipped_code(), CODE, is_secret=False)]
         secret = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token)}
         for name, path in secret.items():
-            told.append(self._manager.file(project, name, Path(path).read_bytes(), f"{KEYS}/{name}", is_secret=True))
-        return told
+            files.append(self._manager.file(project, name, Path(path).read_bytes(), f"{KEYS}/{name}", is_secret=True))
+        return files
 
     def _observed(self, project: ComposeProject, service: Deployed) -> Observed:
         about: Mapping[str, Any] = {}
@@ -475,13 +473,13 @@ class SwarmEngine:
         if state == "running":
             try:
                 with self._link(project, service.service) as link:
-                    about = link.ask("look").said
+                    about = link.ask("look").header
                     state = str(about["state"])
                     if state == "created" and self._has_lost_journal(project, service):
                         state, problem = "dead", f"{_LOST}."
                     if service.role == "node" and state == "running":
                         health = "unhealthy"
-                        answer = link.ask("admin", timeout=2.0, request={"op": "health"}).said["answer"]
+                        answer = link.ask("admin", timeout=2.0, request={"op": "health"}).header["answer"]
                         health = "healthy" if answer.get("healthy") is True else "unhealthy"
             except VotesyncError as error:
                 health, problem = "unhealthy", "" if about else error.message

@@ -45,14 +45,14 @@ def examine(engine: SwarmEngine, image: str, progress: Progress) -> Sequence[Exa
             for service in project.services:
                 engine.create(project, service)
             progress(f"Trying the ports between {len(ready)} hosts")
-            found = _wrong(engine, project, hosts)
+            problems_by_host = _wrong(engine, project, hosts)
         finally:
             for service in project.services:
                 engine.remove(project, service.name)
             engine.discard(project)
             engine.teardown(project)
     down = "it is down, or cannot reach port 2377/tcp of a manager (`docker node ls`)"
-    return [Examined(host, tuple(found.get(host.name, ())) if host.is_ready else (down,)) for host in hosts]
+    return [Examined(host, tuple(problems_by_host.get(host.name, ())) if host.is_ready else (down,)) for host in hosts]
 
 
 def _project(directory: Path, count: int, image: str) -> ComposeProject:
@@ -67,13 +67,13 @@ def _wrong(engine: SwarmEngine, project: ComposeProject, hosts: Sequence[Host]) 
     """What cannot be reached, by the name of the host that cannot be reached."""
     names = [service.name for service in project.services]
     until = time.monotonic() + _STARTS_WITHIN
-    seen = {found.service: found for found in engine.observe(project)}
-    while any(found.problem for found in seen.values()) and time.monotonic() < until:
-        if any(found.state == "dead" for found in seen.values()):
+    seen = {observed.service: observed for observed in engine.observe(project)}
+    while any(observed.problem for observed in seen.values()) and time.monotonic() < until:
+        if any(observed.state == "dead" for observed in seen.values()):
             break  # it has no image
         time.sleep(POLL)
-        seen = {found.service: found for found in engine.observe(project)}
-    wrong: dict[str, list[str]] = {str(found.host): [found.problem] for found in seen.values() if found.problem}
+        seen = {observed.service: observed for observed in engine.observe(project)}
+    wrong: dict[str, list[str]] = {str(observed.host): [observed.problem] for observed in seen.values() if observed.problem}
     answering = {name: str(seen[name].host) for name in names if not seen[name].problem}
     inside = {name: f"4789/udp {name}" for name in answering}  # by its name, over the network of the containers
     outside = [

@@ -45,14 +45,14 @@ class Host:
         """From an item of `GET /nodes`."""
         spec, status, manager = node["Spec"], node["Status"], node.get("ManagerStatus") or {}
         labels = spec.get("Labels") or {}
-        known = str(status.get("Addr") or "")
-        if known in {"", "0.0.0.0", "127.0.0.1"}:  # a manager that leads does not know its own
-            known = str(manager.get("Addr") or "").rpartition(":")[0].strip("[]")
+        reported = str(status.get("Addr") or "")
+        if reported in {"", "0.0.0.0", "127.0.0.1"}:  # a manager that leads does not know its own
+            reported = str(manager.get("Addr") or "").rpartition(":")[0].strip("[]")
         return cls(
             id=str(node["ID"]),
             name=str((node.get("Description") or {}).get("Hostname") or node["ID"]),  # it has none while it joins
-            address=str(labels.get(ADDRESS) or known),
-            joined=known,
+            address=str(labels.get(ADDRESS) or reported),
+            joined=reported,
             is_ready=status.get("State") == "ready"
             and spec.get("Availability") == "active"
             and manager.get("Reachability") != "unreachable",  # managers notice that long before the swarm does
@@ -87,8 +87,8 @@ def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Hos
 
 def homeless(project: ComposeProject, hosts: Iterable[Host]) -> list[Service]:
     """The services that have no volume on any host yet."""
-    known = list(hosts)
-    return [service for service in project.services if host_of(project, service.name, known) is None]
+    candidates = list(hosts)
+    return [service for service in project.services if host_of(project, service.name, candidates) is None]
 
 
 def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, dict[str, str]]:
@@ -105,7 +105,7 @@ def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[st
             load[host.id, service.role] += 1
     added: dict[str, dict[str, str]] = {}
     for service in homeless(project, hosts):
-        chosen = min(usable, key=lambda host: load[host.id, service.role])
-        load[chosen.id, service.role] += 1
-        added.setdefault(chosen.id, {})[place_label(project, service.name)] = secrets.token_hex(4)
+        emptiest = min(usable, key=lambda host: load[host.id, service.role])
+        load[emptiest.id, service.role] += 1
+        added.setdefault(emptiest.id, {})[place_label(project, service.name)] = secrets.token_hex(4)
     return added

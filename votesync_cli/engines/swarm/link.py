@@ -20,11 +20,11 @@ _DOCTOR = "`votesync doctor --engine swarm` shows which hosts and ports cannot b
 class Reply(NamedTuple):
     """What the supervisor said, and the bytes after it."""
 
-    said: dict[str, Any]
+    header: dict[str, Any]
     body: bytes
 
 
-class Link:
+class SupervisorLink:
     """One connection, for one request after the other. `title` names the service and its host in errors."""
 
     def __init__(self, connection: socket.socket, title: str) -> None:
@@ -41,30 +41,30 @@ class Link:
         try:
             self._connection.settimeout(timeout + _SLACK)
             self._connection.sendall(line + b"\n" + body)
-            said = json.loads(self._stream.readline())
-            data = self._stream.read(said["body"])
-            if len(data) < said["body"]:
+            header = json.loads(self._stream.readline())
+            data = self._stream.read(header["body"])
+            if len(data) < header["body"]:
                 raise ValueError("it ended within a reply")
         except TimeoutError:
             raise TimedOut(f"{self._title} did not respond within {timeout:g} seconds.", _DOCTOR) from None
         except (OSError, ValueError) as error:
             raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR) from None
-        if said.get("ok") is not True:
-            raise self._refusal(said, timeout)
-        return Reply(said, data)
+        if header.get("ok") is not True:
+            raise self._refusal(header, timeout)
+        return Reply(header, data)
 
-    def _refusal(self, said: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
-        if said.get("kind") == "TimeoutError":
+    def _refusal(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
+        if header.get("kind") == "TimeoutError":
             return TimedOut(f"{self._title} did not respond within {timeout:g} seconds.", "See `votesync ps`.")
-        if said.get("kind") == "ConnectionRefusedError":
+        if header.get("kind") == "ConnectionRefusedError":
             return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", "See `votesync ps`.")
-        return CommandFailed(f"{self._title} refused: {said.get('error')}.", "See `votesync ps`.")
+        return CommandFailed(f"{self._title} refused: {header.get('error')}.", "See `votesync ps`.")
 
 
 @contextlib.contextmanager
 def connected(
     address: str, port: int, title: str, context: ssl.SSLContext | None, who: tuple[str, int] | None = None
-) -> Iterator[Link]:
+) -> Iterator[SupervisorLink]:
     """Connect to a supervisor; without a `context` plainly, as on loopback. `who`: the role and id of its service.
 
     Raises: EnvironmentFault where it cannot be reached, or has the certificate of another service.
@@ -86,4 +86,4 @@ def connected(
         with link:
             if isinstance(link, ssl.SSLSocket) and who not in {None, identity(link)[1:3]}:
                 raise EnvironmentFault(f"At {address}:{port}, another service answers than {title}.", _DOCTOR)
-            yield Link(link, title)
+            yield SupervisorLink(link, title)

@@ -10,13 +10,13 @@ import copy
 import hashlib
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from votesync_cli.engines.base import Progress
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.sdk_errors import translated
 from votesync_cli.engines.swarm import labels
-from votesync_cli.engines.swarm.create import File, service_name
+from votesync_cli.engines.swarm.create import MountedFile, service_name
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.labels import Host
 from votesync_cli.errors import EnvironmentFault, UsageError
@@ -40,8 +40,6 @@ _LEADERLESS = (
     "out of sequence",
 )
 _FIRST_PORT, _PORTS, _LAST_PORT = 9000, 200, 30_000  # for supervisors: 100 nodes and 100 clients a project
-
-T = TypeVar("T")
 
 
 class Manager:
@@ -96,9 +94,9 @@ class Manager:
             raise UsageError(f"{HEARTBEAT_VARIABLE} cannot be {asked!r}.", "It must be a number of seconds from 1 to 3600.")
 
         def change(spec: dict[str, Any]) -> None:
-            told = spec["Labels"]
-            before, now = told.get(labels.HEARTBEAT, str(_period(spec))).split()[0], int(asked) * _SECOND
-            told |= {labels.HEARTBEAT: f"{before} {now}", f"{labels.HEARTBEAT}.{project.name}": ""}
+            swarm_labels = spec["Labels"]
+            before, now = swarm_labels.get(labels.HEARTBEAT, str(_period(spec))).split()[0], int(asked) * _SECOND
+            swarm_labels |= {labels.HEARTBEAT: f"{before} {now}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": now}
 
         progress(f"Hosts of the swarm report every {asked} s, until `votesync down` restores what was set before")
@@ -108,10 +106,10 @@ class Manager:
         """Undo `be_patient`, unless another project still wants it or somebody has changed the setting since."""
 
         def change(spec: dict[str, Any]) -> None:
-            told = spec["Labels"]
-            told.pop(f"{labels.HEARTBEAT}.{project.name}", None)
-            if labels.HEARTBEAT in told and not any(name.startswith(f"{labels.HEARTBEAT}.") for name in told):
-                before, ours = map(int, told.pop(labels.HEARTBEAT).split())
+            swarm_labels = spec["Labels"]
+            swarm_labels.pop(f"{labels.HEARTBEAT}.{project.name}", None)
+            if labels.HEARTBEAT in swarm_labels and not any(name.startswith(f"{labels.HEARTBEAT}.") for name in swarm_labels):
+                before, ours = map(int, swarm_labels.pop(labels.HEARTBEAT).split())
                 spec["Dispatcher"] = {"HeartbeatPeriod": before if _period(spec) == ours else _period(spec)}
 
         self._change_swarm(change)
@@ -152,18 +150,18 @@ class Manager:
         def change() -> None:
             node = self._api.inspect_node(host)
             kept = {name: value for name, value in (node["Spec"].get("Labels") or {}).items() if name not in changes}
-            told = kept | {name: value for name, value in changes.items() if value is not None}
-            self._api.update_node(host, node["Version"]["Index"], {**node["Spec"], "Labels": told})
+            updated = kept | {name: value for name, value in changes.items() if value is not None}
+            self._api.update_node(host, node["Version"]["Index"], {**node["Spec"], "Labels": updated})
 
         self._do("label a host", change)
 
     def deployed(self, project: ComposeProject, patience: float = _ELECTION) -> list[Deployed]:
         """The project's services; `patience` in seconds, where the managers are electing a leader."""
-        chosen = labels.of_project(project)
-        found = self._do("list the services", lambda: self._api.services(filters=chosen), patience=patience)
-        if not found:
+        filters = labels.of_project(project)
+        services = self._do("list the services", lambda: self._api.services(filters=filters), patience=patience)
+        if not services:
             return []
-        identities = [item["ID"] for item in found]
+        identities = [item["ID"] for item in services]
         tasks = self._do("list the tasks", lambda: self._api.tasks(filters={"service": identities}), patience=patience)
         newest = sorted(tasks, key=lambda task: str(task["CreatedAt"]), reverse=True)
         hosts = self.hosts(patience)
@@ -173,16 +171,16 @@ class Manager:
                 [task for task in newest if task["ServiceID"] == item["ID"]],
                 labels.host_of(project, item["Spec"]["Labels"][labels.SERVICE], hosts),
             )
-            for item in found
+            for item in services
         ]
 
     def first_port(self, project: ComposeProject) -> int:
         """The port of the supervisor of node 0: the one it has, or the first of a free range."""
         taken = set[int]()
         for item in self._do("list the services", self._api.services):
-            told = item["Spec"].get("Labels") or {}
-            if told.get(labels.PROJECT) == project.name and labels.PORT in told:
-                return int(told[labels.PORT]) // _PORTS * _PORTS
+            service_labels = item["Spec"].get("Labels") or {}
+            if service_labels.get(labels.PROJECT) == project.name and labels.PORT in service_labels:
+                return int(service_labels[labels.PORT]) // _PORTS * _PORTS
             ports = (item["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
             taken |= {int(port.get("PublishedPort") or 0) for port in ports}
         for first in range(_FIRST_PORT, _LAST_PORT, _PORTS):
@@ -193,17 +191,19 @@ class Manager:
     def network(self, project: ComposeProject) -> str:
         """The id of the project's overlay network, which is created if there is none."""
         name = f"{project.name}_default"
-        found = self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project)))
-        if not found:
-            told = {labels.PROJECT: project.name}
+        networks = self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project)))
+        if not networks:
+            network_labels = {labels.PROJECT: project.name}
             made = self._do(
                 "create the network",
-                lambda: self._api.create_network(name, driver="overlay", attachable=True, labels=told, check_duplicate=True),
+                lambda: self._api.create_network(
+                    name, driver="overlay", attachable=True, labels=network_labels, check_duplicate=True
+                ),
             )
             return str(made["Id"])
-        return str(found[0]["Id"])
+        return str(networks[0]["Id"])
 
-    def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> File:
+    def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
         """A config or a secret with this content, which is created unless it exists. Neither can ever change."""
         full = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
         kind = "secret" if is_secret else "config"
@@ -211,36 +211,36 @@ class Manager:
         make = self._api.create_secret if is_secret else self._api.create_config
 
         def stored() -> str | None:
-            found = self._do(f"list the {kind}s", lambda: ask(filters={"name": full}))
-            return next((str(item["ID"]) for item in found if item["Spec"]["Name"] == full), None)
+            existing = self._do(f"list the {kind}s", lambda: ask(filters={"name": full}))
+            return next((str(item["ID"]) for item in existing if item["Spec"]["Name"] == full), None)
 
         identity = stored()
         if identity is None:
             self._once(f"store a {kind}", lambda: make(full, data, labels={labels.PROJECT: project.name}))
             identity = stored()
-        return File(str(identity), full, target, is_secret)
+        return MountedFile(str(identity), full, target, is_secret)
 
     def marks(self, project: ComposeProject, kind: str = labels.MARK) -> dict[str, str]:
         """The nodes that have been started with an empty journal once, and the ids of the configs that say so.
 
         With `labels.LEFT`, those whose seats were left by a member.
         """
-        found = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{kind}={project.name}"]}))
-        return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in found}
+        configs = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{kind}={project.name}"]}))
+        return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in configs}
 
     def owners(self, project: ComposeProject) -> set[str]:
         """The authorities of those who started the nodes that left journals under this name."""
-        found = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{labels.MARK}={project.name}"]}))
-        return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in found} - {""}
+        configs = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{labels.MARK}={project.name}"]}))
+        return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in configs} - {""}
 
     def mark(self, project: ComposeProject, name: str, authority: str, kind: str = labels.MARK) -> None:
         """Note that a node has a journal from now on, or with `labels.LEFT` that a member has left its seat.
 
         The managers keep that, whatever becomes of the node's host.
         """
-        told = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority}
+        mark_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority}
         title = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
-        self._once(f"mark {name}", lambda: self._api.create_config(title, name.encode(), labels=told))
+        self._once(f"mark {name}", lambda: self._api.create_config(title, name.encode(), labels=mark_labels))
 
     def unmark(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
         """Let these nodes start with an empty journal again; or all, as a new cluster."""
@@ -259,58 +259,50 @@ class Manager:
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove services that are left, the network, the configs and the secrets."""
-        chosen = labels.of_project(project)
+        filters = labels.of_project(project)
         removed = []
         for service in self.deployed(project):
             self.remove(project, service.service)
             removed.append(service.service)
         self.be_as_before(project)
         removed += self._remove_networks(project)
-        for item in self._do("list the configs", lambda: self._api.configs(filters=chosen)):
+        for item in self._do("list the configs", lambda: self._api.configs(filters=filters)):
             self._remove("remove a config", self._api.remove_config, item["ID"])
-        for item in self._do("list the secrets", lambda: self._api.secrets(filters=chosen)):
+        for item in self._do("list the secrets", lambda: self._api.secrets(filters=filters)):
             self._remove("remove a secret", self._api.remove_secret, item["ID"])
         return removed
 
     def _remove_networks(self, project: ComposeProject) -> Sequence[str]:
         """Remove them for good: while containers are still ending, the swarm may forget that it was asked to."""
         removed, until = set[str](), time.monotonic() + _ELECTION
-        while found := self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project))):
-            for network in found:
+        while networks := self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project))):
+            for network in networks:
                 self._remove("remove the network", self._api.remove_network, network["Id"])
                 removed.add(str(network["Name"]))
             if time.monotonic() > until:
-                raise EnvironmentFault(f"The network {found[0]['Name']} cannot be removed.", "Try `votesync down` again.")
+                raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
             time.sleep(_POLL)
         return sorted(removed)
 
     def _once(self, what: str, make: Callable[[], object]) -> None:
         """Create what was not there before; if it is there now, an attempt that seemed to fail has not."""
-        from docker.errors import APIError
-
-        def made() -> None:
-            try:
-                make()
-            except APIError as error:
-                if not any(words in str(error.explanation) for words in ("already exists", "name conflicts")):
-                    raise
-
-        self._do(what, made)
+        self._do(what, make, done=("already exists", "name conflicts"))
 
     def _remove(self, what: str, remove: Callable[[str], object], identity: str) -> None:
-        from docker.errors import APIError
+        self._do(what, lambda: remove(identity), busy=("in use", "has active endpoints"), done=("not found",))
 
-        def gone() -> None:
-            try:
-                remove(identity)
-            except APIError as error:
-                if "not found" not in str(error.explanation):  # the status is not always 404
-                    raise
+    def _do(
+        self,
+        what: str,
+        call: Callable[[], Any],
+        busy: Sequence[str] = (),
+        done: Sequence[str] = (),
+        patience: float = _ELECTION,
+    ) -> Any:
+        """Make a call, and again while the managers elect a leader or the error has words of `busy`.
 
-        self._do(what, gone, also=("in use", "has active endpoints"))
-
-    def _do(self, what: str, call: Callable[[], T], also: Sequence[str] = (), patience: float = _ELECTION) -> T:
-        """Make a call, and again while the managers elect a leader or, with `also`, while the swarm says one of these."""
+        An error with words of `done` counts as success. Words are matched since the swarm's status codes vary.
+        """
         from docker.errors import APIError
 
         deadline = time.monotonic() + patience
@@ -319,11 +311,10 @@ class Manager:
                 try:
                     return call()
                 except APIError as error:
-                    said = str(error.explanation or error).lower()
-                    if (
-                        not any(words in said for words in (*_LEADERLESS, *also, "out of sequence"))
-                        or time.monotonic() > deadline
-                    ):
+                    explanation = str(error.explanation or error).lower()
+                    if any(words in explanation for words in done):
+                        return None
+                    if not any(words in explanation for words in (*_LEADERLESS, *busy)) or time.monotonic() > deadline:
                         raise
             time.sleep(_POLL)
 

@@ -16,7 +16,7 @@ from typing import BinaryIO, NamedTuple
 
 from node_runtime import platform
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.engines.swarm.link import Link
+from votesync_cli.engines.swarm.link import SupervisorLink
 from votesync_cli.project.project_files import HISTORY, give, make_directory, unusable
 from votesync_cli.project.services import ComposeProject, Service
 
@@ -26,37 +26,37 @@ _OVERLAP = 256  # bytes that tell whether a log still goes on where its copy end
 PIECE = 4 * 1024 * 1024  # bytes that a supervisor sends at a time
 
 
-def log_path(directory: Path, service: str) -> Path:
+def mirrored_log(directory: Path, service: str) -> Path:
     """The copy of a service's log; a link, which points to another file once the service was created anew."""
     return directory / f"{service}.log"
 
 
-def sync_log(link: Link, directory: Path, service: str, wait: float = 0.0) -> int:
+def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 0.0) -> int:
     """Fetch what the log has more than its copy; where that is nothing, wait up to `wait` seconds for it. Returns the bytes.
 
     Raises: VotesyncError.
     """
-    about = link.ask("look").said
+    about = link.ask("look").header
     name = str(about["log"])
-    path, copy = log_path(directory, service), directory / f"{service}.{name}"
+    path, copy = mirrored_log(directory, service), directory / f"{service}.{name}"
     make_directory(directory)
     try:
         with os.fdopen(os.open(copy, os.O_RDWR | os.O_CREAT, 0o644), "rb+") as out:
             if not path.is_symlink() or path.readlink() != Path(copy.name):
                 _point(path, copy)
             start = at = out.seek(0, os.SEEK_END)
-            known = platform.read_at(out.fileno(), _OVERLAP, max(0, at - _OVERLAP))
-            is_there = at - len(known) >= int(about["thinned"])  # else there is nothing left to compare it with
-            if known and is_there and not link.ask("read", file=name, start=at - len(known)).body.startswith(known):
+            overlap = platform.read_at(out.fileno(), _OVERLAP, max(0, at - _OVERLAP))
+            is_there = at - len(overlap) >= int(about["thinned"])  # else there is nothing left to compare it with
+            if overlap and is_there and not link.ask("read", file=name, start=at - len(overlap)).body.startswith(overlap):
                 out.truncate(0)  # its host lost power, and with it the end of the log
                 start = at = 0
             while True:
-                said, piece = link.ask("read", file=name, wait=wait, start=at)
-                platform.write_at(out.fileno(), piece, said["start"])
-                if said["length"] < PIECE:
-                    at = int(said["start"]) + len(piece)
+                header, piece = link.ask("read", file=name, wait=wait, start=at)
+                platform.write_at(out.fileno(), piece, header["start"])
+                if header["length"] < PIECE:
+                    at = int(header["start"]) + len(piece)
                     break
-                at = int(said["start"]) + PIECE
+                at = int(header["start"]) + PIECE
     except OSError as error:
         raise unusable(directory, error) from None
     return at - start
@@ -74,7 +74,7 @@ def _point(path: Path, copy: Path) -> None:
             old.unlink()
 
 
-class Found(NamedTuple):
+class RemoteFile(NamedTuple):
     """A file of a service: its name there (`data/journal/00000001.log`), its size, and when it changed, in nanoseconds."""
 
     name: str
@@ -82,12 +82,15 @@ class Found(NamedTuple):
     changed: int
 
 
-def listed(link: Link) -> list[Found]:
+def remote_files(link: SupervisorLink) -> list[RemoteFile]:
     """All files of a service.
 
     Raises: VotesyncError.
     """
-    return [Found(str(name), int(size), int(changed)) for name, size, changed in link.ask("files", timeout=30.0).said["files"]]
+    return [
+        RemoteFile(str(name), int(size), int(changed))
+        for name, size, changed in link.ask("files", timeout=30.0).header["files"]
+    ]
 
 
 def target_of(project: ComposeProject, service: Service, name: str) -> Path | None:
@@ -105,18 +108,18 @@ def is_history(name: str) -> bool:
     return name.startswith(f"shared/{HISTORY}/") and name.endswith(".jsonl")
 
 
-def _whole_rounds(link: Link, out: BinaryIO, size: int) -> int:
+def _whole_rounds(link: SupervisorLink, out: BinaryIO, size: int) -> int:
     """Complete the copy of a shared file up to the end of the round that is being written; returns its size."""
     end, tail, deadline = b"\n" + SEPARATOR, b"", time.monotonic() + _ROUND
     start = out.seek(max(0, size - len(end)))
-    while (found := (tail := tail + link.ask("read", file=OUTPUT, start=start + len(tail), wait=0.1).body).find(end)) < 0:
+    while (position := (tail := tail + link.ask("read", file=OUTPUT, start=start + len(tail), wait=0.1).body).find(end)) < 0:
         if not size or time.monotonic() > deadline:
             return size
     out.write(tail)
-    return start + found + len(end)
+    return start + position + len(end)
 
 
-def fetch(link: Link, found: Found, target: Path) -> None:
+def fetch(link: SupervisorLink, remote: RemoteFile, target: Path) -> None:
     """Copy a file, with holes for zeros, unless size and time say that it is here. It is replaced when the copy is complete.
 
     Raises: VotesyncError.
@@ -125,20 +128,20 @@ def fetch(link: Link, found: Found, target: Path) -> None:
     try:
         with contextlib.suppress(FileNotFoundError):
             here = target.stat()
-            if (here.st_size, here.st_mtime_ns) == (found.size, found.changed):
+            if (here.st_size, here.st_mtime_ns) == (remote.size, remote.changed):
                 return
         make_directory(target.parent)
         with draft.open("wb") as out:
             at = 0
-            while at < found.size:
-                reply = link.ask("read", file=found.name, timeout=30.0, start=at)
-                at = out.seek(int(reply.said["start"]))
+            while at < remote.size:
+                reply = link.ask("read", file=remote.name, timeout=30.0, start=at)
+                at = out.seek(int(reply.header["start"]))
                 out.write(reply.body)
-                at += int(reply.said["length"])
-                if not reply.said["length"]:
+                at += int(reply.header["length"])
+                if not reply.header["length"]:
                     break  # it became shorter, as the end of a journal can
-            out.truncate(at if found.name != OUTPUT else _whole_rounds(link, out, at))
-        os.utime(draft, ns=(found.changed, found.changed))
+            out.truncate(at if remote.name != OUTPUT else _whole_rounds(link, out, at))
+        os.utime(draft, ns=(remote.changed, remote.changed))
         give(draft)
         draft.replace(target)
     except OSError as error:

@@ -17,23 +17,23 @@ _THEORY = re.compile(r"^Messages for an entry: ([^,.;\n]+)", re.MULTILINE)
 
 def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
     """votesync's own node, then these programs. A Python file stands for the command that runs it."""
-    found = {OWN.name: OWN}
+    by_name = {OWN.name: OWN}
     for node in nodes:
         is_file = node.endswith(".py") and Path(node).is_file()
         words = ["python", node] if is_file else shlex.split(node.replace(os.sep, "/"))
         program = Path(next((word for word in words if word.endswith(".py")), words[-1]))
         name = program.stem
-        while name in found:
+        while name in by_name:
             name += "'"
-        found[name] = Contender(name, shlex.join(words), theory(program))
-    return tuple(found.values())
+        by_name[name] = Contender(name, shlex.join(words), theory(program))
+    return tuple(by_name.values())
 
 
 def theory(program: Path) -> str:
     """How many messages an entry takes according to the docstring of a Python file; empty if it does not say."""
     try:
-        told = ast.get_docstring(ast.parse(program.read_bytes()))
+        docstring = ast.get_docstring(ast.parse(program.read_bytes()))
     except (OSError, SyntaxError, ValueError):
         return ""
-    match = _THEORY.search(told or "")
+    match = _THEORY.search(docstring or "")
     return match[1] if match else ""

@@ -31,19 +31,19 @@ def plots(result: Comparison) -> list[Plot]:
             chart.bar("rate", 0, each, f"{name}: {each:.1f}", row)
         return chart
 
-    found = []
+    figures = []
     if counted:
         alt = "; ".join(f"{name} {each:.1f}" for name, each in counted)
-        found.append(
+        figures.append(
             Plot("Messages for an entry", alt, *(messages(size).svg("Messages for an entry", alt) for size in (WIDE, NARROW)))
         )
     if waited:
         alt = "; ".join(f"{name}: half wait up to {wait.p50} µs, all up to {wait.most} µs" for name, wait in waited)
-        found.append(
+        figures.append(
             Plot(
                 "How long clients wait",
                 alt,
                 *(waits(waited, size, left).svg("How long clients wait", alt) for size in (WIDE, NARROW)),
             )
         )
-    return found
+    return figures

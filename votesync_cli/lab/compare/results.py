@@ -41,7 +41,7 @@ class Cost(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class ContenderResult:
     """One node. `played` has a run of each scenario; one without findings could not be played."""
 
     contender: Contender
@@ -65,9 +65,13 @@ class Column:
         promises = {row.promise: row.grade.word for row in self.card.rows}
         scenarios = {one.scenario: fate(one).lower() for one in self.played}
         return {
-            "node": self.contender.name, "command": self.contender.node, "theory": self.contender.theory, **cost,
-            "promises": promises, "scenarios": scenarios,
-        }  # fmt: skip
+            "node": self.contender.name,
+            "command": self.contender.node,
+            "theory": self.contender.theory,
+            **cost,
+            "promises": promises,
+            "scenarios": scenarios,
+        }
 
 
 def fate(played: Played) -> str:
@@ -78,7 +82,7 @@ def fate(played: Played) -> str:
     return "BREAKS" if broken - PROGRESS else "stops" if broken else "survives"
 
 
-_ROWS: Sequence[tuple[str, Callable[[Column], str]]] = (
+_ROWS: Sequence[tuple[str, Callable[[ContenderResult], str]]] = (
     ("messages per entry", lambda one: "" if one.cost.each is None else f"{one.cost.each:.1f}"),
     ("in theory", lambda one: one.contender.theory),
     ("median wait", lambda one: duration(one.cost.wait.p50) if one.cost.wait else ""),
@@ -100,7 +104,7 @@ class Comparison:
 
     nodes: int
     messages: int
-    columns: tuple[Column, ...]
+    columns: tuple[ContenderResult, ...]
     exit_code: int = 0  # the nodes were compared; what became of them is the result
 
     @property
@@ -137,7 +141,7 @@ class Comparison:
             yield {"nodes": self.nodes, "messages": self.messages, **column.to_json()}
 
 
-def _first(column: Column) -> str:
+def _first(column: ContenderResult) -> str:
     for played in column.played:
         for finding in played.findings:
             if finding.shown is not None and finding.promise not in PROGRESS:

@@ -17,7 +17,7 @@ from votesync_cli.flags import check_known
 from votesync_cli.lab.compare import page
 from votesync_cli.lab.compare.contenders import contenders
 from votesync_cli.lab.compare.measure import measure
-from votesync_cli.lab.compare.results import Column, Comparison, Contender, Cost
+from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.play import play
@@ -70,9 +70,9 @@ def compare(
     """
     names = scenario or SHOWN
     check_known("scenario", names, SCENARIOS)
-    found = contenders(programs)
-    costs = [_measured(one, nodes, messages, common.engine) for one in found]
-    result = Comparison(nodes, messages, tuple(map(Column, found, costs, _played(found, names, common.engine))))
+    entrants = contenders(programs)
+    costs = [_measured(one, nodes, messages, common.engine) for one in entrants]
+    result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, _played(entrants, names, common.engine))))
     if html is not None:
         template, style = (template_file(name).read_text(encoding="utf-8") for name in ("compare.html.j2", "report.css"))
         project_files.write_file(html, page.html(result, template, style))
@@ -90,12 +90,12 @@ def _measured(contender: Contender, nodes: int, messages: int, engine: str | Non
         return Cost(0)
 
 
-def _played(found: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
+def _played(entrants: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
     """The scenarios of each program, many at once, since they mostly wait."""
     say(f"Playing {', '.join(names)}.")
     over = threading.Event()
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        tasks = [[pool.submit(_play, one, name, engine, over) for name in names] for one in found]
+        tasks = [[pool.submit(_play, one, name, engine, over) for name in names] for one in entrants]
         try:
             yield from (tuple(task.result() for task in those) for those in tasks)
         finally:

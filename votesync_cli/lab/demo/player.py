@@ -17,7 +17,7 @@ from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
 from votesync_cli.lab.demo.process import Command
-from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, Step
+from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, DemoStep
 from votesync_cli.views.terminal import console, painted
 
 WIDTH = 78  # columns of the words: short lines can be read from the last row
@@ -27,7 +27,7 @@ LINGER = 2.5  # seconds that the votes go on after that
 HINTS = re.compile(r"(?m)^(Next:|  votesync |All \d+ clients have finished).*\n")
 
 
-class Player:
+class DemoPlayer:
     """Commands run in `directory`. `pauses`: somebody presses Enter before each command.
 
     `is_up`: there is a cluster to be removed. `rows` has a row for each step, for `--json`.
@@ -68,13 +68,13 @@ class Player:
             command = Command(line, self._directory).finish()
             with contextlib.suppress(OSError):
                 if shown or command.code:
-                    told = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
-                    self._say(*told)
+                    summary = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
+                    self._say(*summary)
         finally:
             for number, handler in zip(platform.ENDINGS, before, strict=True):
                 signal.signal(number, handler)
 
-    def _step(self, name: str, place: str, step: Step) -> None:
+    def _step(self, name: str, place: str, step: DemoStep) -> None:
         lead = " " * (len(place) + 2)
         self._say("", *textwrap.wrap(step.words, WIDTH, initial_indent=f"{place}  ", subsequent_indent=lead))
         look = textwrap.wrap(f"Look: {step.look}", WIDTH, initial_indent=lead, subsequent_indent=lead)
@@ -86,13 +86,19 @@ class Player:
         self._say("", *shown(step.command), style="good", end="")
         self._await_enter()
         began = time.monotonic()
-        code, said = self._run(step)
+        code, output = self._run(step)
         self._say("", *look, style="event")  # what was said before has left the screen
         self.rows.append(
-            {"scenario": name, "command": step.command, "exit_code": code, "output": said, "seconds": time.monotonic() - began}
+            {
+                "scenario": name,
+                "command": step.command,
+                "exit_code": code,
+                "output": output,
+                "seconds": time.monotonic() - began,
+            }
         )
 
-    def _run(self, step: Step) -> tuple[int, str]:
+    def _run(self, step: DemoStep) -> tuple[int, str]:
         """Run the command, with the votes beside it if they are wanted; its exit code and all that was seen."""
         with contextlib.ExitStack() as running:
             commands: list[Command] = []
@@ -167,7 +173,7 @@ class Player:
             self._paper.file.flush()
 
 
-def _failed(step: Step, code: int) -> CommandFailed:
+def _failed(step: DemoStep, code: int) -> CommandFailed:
     error = CommandFailed(f"The demo cannot go on: `{step.command}` ended with exit code {code}.", "Its last lines say why.")
     error.exit_code = code or 1
     return error

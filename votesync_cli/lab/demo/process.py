@@ -31,7 +31,7 @@ class Command:
         self._lines = queue.SimpleQueue[str]()
         source, sink = _terminal() if platform.IS_POSIX and sys.stdout.isatty() else os.pipe()
         self._process = subprocess.Popen(
-            [*([sys.executable, "-m", _MODULES[program]] if program in _MODULES else [program]), *self._arguments],
+            [*([sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]), *self._arguments],
             cwd=directory,
             env=os.environ | {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1"},
             stdin=subprocess.DEVNULL,

@@ -13,7 +13,7 @@ SEATS = ("leader", "second", "third")  # the node that leads when a scenario beg
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class DemoStep:
     """One command, as anybody could type it.
 
     `words` say what is about to happen and `look` what to look at. `$leader`, `$second` and `$third` stand for nodes.
@@ -31,19 +31,19 @@ class Step:
     afterwards: str = ""
     only: str = ""
 
-    def seated(self, seats: Mapping[str, int]) -> Step:
+    def seated(self, seats: Mapping[str, int]) -> DemoStep:
         """The same step with the numbers of the nodes."""
         words, command, look = (Template(text).substitute(seats) for text in (self.words, self.command, self.look))
-        return Step(words, command, look, self.shows, self.live, self.code)
+        return DemoStep(words, command, look, self.shows, self.live, self.code)
 
 
 @dataclass(frozen=True, slots=True)
-class Scenario:
+class Demo:
     """`summary` is its line in the list, `lesson` its title in the tour. Each client sends `messages`, one a second."""
 
     summary: str
     lesson: str
-    steps: tuple[Step, ...]
+    steps: tuple[DemoStep, ...]
     messages: int = 9999
 
     @property
@@ -51,16 +51,16 @@ class Scenario:
         """Whether a command names a node by its seat."""
         return any("$" in step.command for step in self.steps)
 
-    def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[Step, ...]:
+    def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[DemoStep, ...]:
         """Its steps, between those that begin and end every scenario. `is_up`: the cluster runs, and its clients are idle."""
-        begin = (start(engine, self.messages, fresh=fresh),) if not is_up else (AGAIN,) if self.messages > 1 else ()
+        begin = (start_step(engine, self.messages, fresh=fresh),) if not is_up else (AGAIN,) if self.messages > 1 else ()
         return (*begin, *self.steps, *((STOP,) if self.messages > 1 else ()), PROOF)
 
 
-def start(engine: str, messages: int, *, fresh: bool = False) -> Step:
+def start_step(engine: str, messages: int, *, fresh: bool = False) -> DemoStep:
     """Start five nodes, slow enough to be watched, and five clients."""
     more = "--fresh " if fresh else ""
-    return Step(
+    return DemoStep(
         "Five nodes write one shared file, and five clients send them messages. The nodes start and elect a leader.",
         f"votesync up {more}--engine {engine} --nodes 5 --messages {messages} --rate 1"
         " --round-window 200 --election-min 1500 --election-max 2500",
@@ -69,23 +69,23 @@ def start(engine: str, messages: int, *, fresh: bool = False) -> Step:
     )
 
 
-AGAIN = Step("The clients send again.", "votesync start clients", "the same five nodes go on.", r"Started client")
-STOP = Step(
+AGAIN = DemoStep("The clients send again.", "votesync start clients", "the same five nodes go on.", r"Started client")
+STOP = DemoStep(
     "The clients stop, so the file no longer changes.", "votesync stop clients", "the nodes keep running.", r"Stopped client"
 )
-PROOF = Step(
+PROOF = DemoStep(
     "Now the proof: check the file against what the clients sent, how the nodes voted, and their journals.",
     "votesync verify",
     "PASS for every rule. One lost, duplicated or invented message would be a FAIL.",
     r" 11 rules \(",
 )
 
-SCENARIOS: Mapping[str, Scenario] = {
-    "vote": Scenario(
+SCENARIOS: Mapping[str, Demo] = {
+    "vote": Demo(
         "A message is voted on and written",
         "What a round is",
         (
-            Step(
+            DemoStep(
                 "A client sends a line. The leader puts it into a round with other new messages, and asks all nodes to vote.",
                 'votesync send "Hello, class"',
                 "each row of the table is a round. ✓ is a yes, ~ a late yes. Three of five votes are enough.",
@@ -93,7 +93,7 @@ SCENARIOS: Mapping[str, Scenario] = {
                 live=True,
                 afterwards="votesync tail --no-follow --event round -n 1",
             ),
-            Step(
+            DemoStep(
                 "Decided messages are written to one file that all nodes share.",
                 'grep -B 1 "Hello, class" shared_data/output.txt',
                 "the node that wrote it, then the client, the time and the message.",
@@ -101,11 +101,11 @@ SCENARIOS: Mapping[str, Scenario] = {
             ),
         ),
     ),
-    "dead-leader": Scenario(
+    "dead-leader": Demo(
         "The leader dies, and the others elect a new one",
         "A dead leader",
         (
-            Step(
+            DemoStep(
                 "Node $leader leads: it proposes each round. We kill it, as a power cut would: it has no time to say goodbye.",
                 "votesync kill $leader",
                 "the votes stop for two seconds. Then another node leads, and the votes go on.",
@@ -113,7 +113,7 @@ SCENARIOS: Mapping[str, Scenario] = {
                 live=True,
                 afterwards='votesync send "Who leads now?"\nvotesync tail --no-follow --event leader --plain',
             ),
-            Step(
+            DemoStep(
                 "The dead node comes back. It reads its journal, and asks the others for the rounds it has missed.",
                 "votesync start $leader",
                 "it had a dot in the votes column. Now it votes again.",
@@ -122,11 +122,11 @@ SCENARIOS: Mapping[str, Scenario] = {
             ),
         ),
     ),
-    "split-brain": Scenario(
+    "split-brain": Demo(
         "The network is cut in two, and only one half goes on",
         "A partition",
         (
-            Step(
+            DemoStep(
                 "We cut the network in two: the leader ($leader) and node $second on one side, three nodes on the other."
                 " Will there be two leaders, and two files?",
                 "votesync fault partition $leader,$second",
@@ -136,27 +136,27 @@ SCENARIOS: Mapping[str, Scenario] = {
                 afterwards="until votesync tail --no-follow --event step_down --plain 2> /dev/null | grep majority;"
                 " do sleep 0.2; done",
             ),
-            Step(
+            DemoStep(
                 "A client sends a message to the smaller side.",
                 'votesync send --node $leader --no-failover --timeout 5 "From the smaller side"',
                 "no_quorum. Two of five are not a majority, so they cannot decide anything.",
                 r"no_quorum",
                 code=1,
             ),
-            Step(
+            DemoStep(
                 "Another client sends one to the larger side.",
                 'votesync send --node $third "From the larger side"',
                 "the number of its round: three of five nodes have decided it.",
                 r"#1: round \d+",
             ),
-            Step(
+            DemoStep(
                 "We heal the network. The two nodes learn what was decided without them.",
                 "votesync fault heal",
                 "five nodes vote again, for one leader.",
                 r"[Hh]ealed",
                 live=True,
             ),
-            Step(
+            DemoStep(
                 "Were there two files for a while? We look for both messages.",
                 'grep -o "From the .* side" shared_data/output.txt',
                 "only the larger side has written. There is one file, in one order.",
@@ -164,37 +164,37 @@ SCENARIOS: Mapping[str, Scenario] = {
             ),
         ),
     ),
-    "zombie-writer": Scenario(
+    "zombie-writer": Demo(
         "A node writes after it lost the permission, and does no harm",
         "A zombie writer",
         (
-            Step(
+            DemoStep(
                 "A node writes when the leader gives it permission. From now on, node $second hears the leader 600 ms late.",
                 "votesync fault delay $leader:$second 600ms",
                 "what the leader sends to node $second is delayed, the permission too.",
                 r"600 ms",
             ),
-            Step(
+            DemoStep(
                 "A client sends a message to this node.",
                 'votesync send --session send-zombie --number 1 --node $second --no-failover "From the grave"',
                 "node $second is silent. After 250 ms the leader takes the permission back, and writes in its place.",
                 r"stalled",
                 live=True,
             ),
-            Step(
+            DemoStep(
                 "Then the old permission arrives. The node cannot know that it is void, and writes after all.",
                 "votesync explain send-zombie:1",
                 "the line with “stale permission”: the same bytes at the same place.",
                 r"stale permission",
                 only="stale",
             ),
-            Step(
+            DemoStep(
                 "Two nodes have written it. How many times is it in the file?",
                 'grep -c "From the grave" shared_data/output.txt',
                 "once. A round is decided together with its place in the file, so a late writer only repeats what is there.",
                 r"\A1\Z",
             ),
-            Step(
+            DemoStep(
                 "We heal the link.",
                 "votesync fault heal",
                 "no fault is left.",
@@ -203,25 +203,25 @@ SCENARIOS: Mapping[str, Scenario] = {
         ),
         messages=1,
     ),
-    "lost-majority": Scenario(
+    "lost-majority": Demo(
         "Three of five nodes die, and the other two refuse to decide",
         "A lost majority",
         (
-            Step(
+            DemoStep(
                 "Three of five nodes die at once. The remaining two could still agree with each other.",
                 "votesync kill majority",
                 "the votes stop, and nobody elects a new leader.",
                 r"lost node",
                 live=True,
             ),
-            Step(
+            DemoStep(
                 "A client sends a message anyway.",
                 'votesync send --timeout 6 "Is anybody there?"',
                 "no_quorum. The other three might be alive behind a broken cable, and decide otherwise. So two decide nothing.",
                 r"no_quorum",
                 code=1,
             ),
-            Step(
+            DemoStep(
                 "The three come back, and read their journals.",
                 "votesync up",
                 "they elect a leader, and voting continues where it stopped.",
@@ -230,30 +230,30 @@ SCENARIOS: Mapping[str, Scenario] = {
             ),
         ),
     ),
-    "retry": Scenario(
+    "retry": Demo(
         "A message is sent three times and written once",
         "A client that retries",
         (
-            Step(
+            DemoStep(
                 "A client sends a message. It is number 1 of its session.",
                 'votesync send --session send-max --number 1 --time 700 --node 0 "Exactly once"',
                 "its round, and its place in the file.",
                 r"#1: ",
             ),
-            Step(
+            DemoStep(
                 "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1"
                 " again, to another node.",
                 'votesync send --session send-max --number 1 --time 700 --node 4 "Exactly once"',
                 "the same round and place. The nodes know number 1, and only reply.",
                 r"#1: ",
             ),
-            Step(
+            DemoStep(
                 "And once more, to a third node.",
                 'votesync send --session send-max --number 1 --time 700 --node 2 "Exactly once"',
                 "the same reply.",
                 r"#1: ",
             ),
-            Step(
+            DemoStep(
                 "How many times is it in the file?",
                 'grep -c "Exactly once" shared_data/output.txt',
                 "once.",

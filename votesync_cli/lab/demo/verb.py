@@ -66,7 +66,7 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
 
     Raises: VotesyncError where a step fails, Interrupted. The cluster is gone by then.
     """
-    from votesync_cli.lab.demo.player import Player
+    from votesync_cli.lab.demo.player import DemoPlayer
 
     _settle_environment(common)
     for number in platform.ENDINGS:  # a closed terminal ends the demo as Ctrl-C does; a shell's background ignores that
@@ -74,7 +74,7 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
     engine = _engine(common)
     with _place(kept) as directory:
         pauses = not auto and not common.json and sys.stdin.isatty() and sys.stdout.isatty()
-        player = Player(common, directory, pauses=pauses)
+        player = DemoPlayer(common, directory, pauses=pauses)
         try:
             player.play(names, engine, fresh=kept is not None)
         except KeyboardInterrupt:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 from xml.etree import ElementTree as Xml
 
-from votesync_cli.lab.grade.judge import Finding, Grade
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.result import Part, Table, plural
@@ -21,16 +21,16 @@ class Played:
 
     scenario: str
     seed: int
-    findings: tuple[Finding, ...]
+    findings: tuple[PromiseGrade, ...]
     seconds: float = 0.0
 
-    def of(self, promise: str) -> Finding:
+    def of(self, promise: str) -> PromiseGrade:
         """The finding for a promise."""
         return next(finding for finding in self.findings if finding.promise == promise)
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class CardRow:
     """A promise over all runs: its grade, the runs that exercised it, and those that broke it."""
 
     promise: str
@@ -55,15 +55,15 @@ class Card:
     played: tuple[Played, ...]
 
     @property
-    def rows(self) -> tuple[Row, ...]:
+    def rows(self) -> tuple[CardRow, ...]:
         """A row for each promise."""
         return tuple(self._row(promise) for promise in PROMISES)
 
-    def _row(self, promise: str) -> Row:
+    def _row(self, promise: str) -> CardRow:
         exercised = tuple(played for played in self.played if played.of(promise).grade is not Grade.UNTRIED)
         broken = tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN)
         grade = Grade.BROKEN if broken else Grade.KEPT if exercised else Grade.UNTRIED
-        return Row(promise, grade, exercised, broken)
+        return CardRow(promise, grade, exercised, broken)
 
     @property
     def exit_code(self) -> int:
@@ -80,7 +80,7 @@ class Card:
         broken = [part for row in self.rows if row.broken for part in self._shown(row)]
         return (table, *broken, "", self.sentence)
 
-    def _shown(self, row: Row) -> Iterator[Part]:
+    def _shown(self, row: CardRow) -> Iterator[Part]:
         """The smallest counterexample: scenarios are played from the simplest on."""
         first = min(row.broken, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed))
         shown = first.of(row.promise).shown

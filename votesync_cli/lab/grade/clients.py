@@ -18,7 +18,7 @@ from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from votesync_cli.lab.grade.reader import FileReader
-from votesync_cli.lab.grade.trial import Message
+from votesync_cli.lab.grade.trial import TrialMessage
 from votesync_cli.verify.findings import text_of
 
 TICK = 0.05  # seconds between two looks at the clock while a client waits
@@ -28,7 +28,7 @@ SILENCE = 1.5  # seconds until a client asks another node, if it may
 
 
 @dataclass(slots=True)
-class Draft:
+class PendingMessage:
     """A message on its way; see `Message`. `is_over`: it got an answer after which there is no use in sending it again."""
 
     session: str
@@ -46,13 +46,13 @@ class Draft:
         """Its line."""
         return append_requests(self.session, self.seq, [(self.time, self.text)])[0]
 
-    def message(self) -> Message:
+    def message(self) -> TrialMessage:
         """For the judge."""
         sent, replies = tuple(self.sent), tuple(self.replies)
-        return Message(self.session, self.seq, self.time, self.text, sent, self.answered, self.answerer, replies)
+        return TrialMessage(self.session, self.seq, self.time, self.text, sent, self.answered, self.answerer, replies)
 
 
-class Link:
+class NodeConnection:
     """A connection to one node, opened when it is needed."""
 
     def __init__(self, address: Address) -> None:
@@ -98,13 +98,13 @@ class Link:
         self._socket, self._rest = None, b""
 
 
-class Client:
+class TrialClient:
     """One session. Its own node is the first of `nodes`; it asks the others too if it `moves`, after `SILENCE` or an error."""
 
     def __init__(self, addresses: Mapping[int, Address], history: History, reader: FileReader, *, moves: bool) -> None:
-        self.drafts: list[Draft] = []
+        self.drafts: list[PendingMessage] = []
         self.nodes = list(addresses)
-        self._links = {node: Link(address) for node, address in addresses.items()}
+        self._links = {node: NodeConnection(address) for node, address in addresses.items()}
         self._history = history
         self._reader = reader
         self._moves = moves
@@ -112,17 +112,17 @@ class Client:
         self._lock = threading.Lock()
         history.begin(1, None)
 
-    def draft(self, stamp: int, text: str | None = None) -> Draft:
+    def draft(self, stamp: int, text: str | None = None) -> PendingMessage:
         """The next message; its text is its number unless one is given."""
         seq = len(self.drafts) + 1
-        self.drafts.append(Draft(self._history.session, seq, stamp, str(seq) if text is None else text))
+        self.drafts.append(PendingMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
         return self.drafts[-1]
 
     def go_home(self) -> None:
         """Ask the own node first again."""
         self._at = 0
 
-    def deliver(self, draft: Draft, halt: threading.Event, only: int | None = None) -> bool:
+    def deliver(self, draft: PendingMessage, halt: threading.Event, only: int | None = None) -> bool:
         """Send a message until it is answered, `halt` is set, or there is no use in it; whether it was answered.
 
         `only`: by this node.
@@ -137,7 +137,12 @@ class Client:
         return False
 
     def try_node(
-        self, node: int, draft: Draft, halt: threading.Event, silence: float | None = None, pause: threading.Event | None = None
+        self,
+        node: int,
+        draft: PendingMessage,
+        halt: threading.Event,
+        silence: float | None = None,
+        pause: threading.Event | None = None,
     ) -> bool:
         """Send a message to a node once; whether it was answered, within `silence` seconds if given.
 
@@ -160,8 +165,8 @@ class Client:
                     pass
                 link.send(draft.request[20:])
             while (line := link.line(until, halt)) is not None:
-                if (found := self._heard(draft, node, line)) is not None:
-                    return found
+                if (outcome := self._heard(draft, node, line)) is not None:
+                    return outcome
         except OSError:
             pass  # the node is gone, or has closed the connection: that is no answer
         link.close()
@@ -175,7 +180,7 @@ class Client:
 
     # --- what is noted ---
 
-    def _note_sent(self, draft: Draft, node: int) -> None:
+    def _note_sent(self, draft: PendingMessage, node: int) -> None:
         with self._lock:
             mono = now_mono()
             if draft.sent:
@@ -185,7 +190,7 @@ class Client:
             self._history.barrier()
             draft.sent.append((mono, node))
 
-    def _is_welcome(self, draft: Draft, node: int, line: bytes | None) -> bool:
+    def _is_welcome(self, draft: PendingMessage, node: int, line: bytes | None) -> bool:
         """Whether the node answered `hello`, as votesync's own clients expect it."""
         reply = _object(line or b"")
         if reply.get("ok") is True and isinstance(reply.get("last_seq"), int):
@@ -195,7 +200,7 @@ class Client:
             draft.is_over = reply.get("retry") is not True
         return False
 
-    def _heard(self, draft: Draft, node: int, line: bytes) -> bool | None:
+    def _heard(self, draft: PendingMessage, node: int, line: bytes) -> bool | None:
         """Judge a line: True for the acknowledgement, False for another answer, None if it is about another message."""
         mono, reply = now_mono(), _object(line)
         if reply.get("ok") is True and reply.get("session") == draft.session and isinstance(seq := reply.get("seq"), int):
@@ -214,10 +219,10 @@ class Client:
 
 def _object(line: bytes) -> dict[str, Any]:
     try:
-        found = json.loads(line)
+        value = json.loads(line)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return value if isinstance(value, dict) else {}
 
 
 def _shown(line: bytes) -> str:

@@ -9,21 +9,28 @@ from itertools import count
 from time import time_ns
 
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.lab.grade.clients import Client, Draft
+from votesync_cli.lab.grade.clients import PendingMessage, TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
 
 BREATH = 0.005  # seconds between two messages of a client while a fault is being done
 DECADE = 315_360_000_000_000  # microseconds
 TEXTS = (
-    "Olá, coração", 'she said "no"', "back\\slash \\n", "#" * 56, "Container 1 ", "client 9 time: 1 - message: 1",
-    "投票 ✓ 🗳", "", "x" * MAX_MESSAGE,
-)  # fmt: skip
+    "Olá, coração",
+    'she said "no"',
+    "back\\slash \\n",
+    "#" * 56,
+    "Container 1 ",
+    "client 9 time: 1 - message: 1",
+    "投票 ✓ 🗳",
+    "",
+    "x" * MAX_MESSAGE,
+)
 
 
 class Crowd:
     """All clients in one phase. `acted` is set when its faults are done, `halt` when nobody is waited for any longer."""
 
-    def __init__(self, clients: Sequence[Client], phase: Phase) -> None:
+    def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
         self.acted = threading.Event()
         self.halt = threading.Event()
         self.answers = 0  # so far; a few may be missing, as several threads count
@@ -31,7 +38,11 @@ class Crowd:
         self._phase = phase
         self._others = threading.Event()  # a slow client goes on when all others are done
         self._pool = ThreadPoolExecutor(3 * len(clients))  # twins need two besides their client
-        work: dict[str, Callable[[int, Client], list[Draft]]] = {"again": self._again, "twins": self._twins, "slow": self._slow}
+        work: dict[str, Callable[[int, TrialClient], list[PendingMessage]]] = {
+            "again": self._again,
+            "twins": self._twins,
+            "slow": self._slow,
+        }
         does = work.get(phase.manner, self._each)
         self._running = [self._pool.submit(does, place, client) for place, client in enumerate(self._clients)]
 
@@ -42,7 +53,7 @@ class Crowd:
             self._others.set()
         return all(one.done() for one in self._running)
 
-    def end(self) -> list[Draft]:
+    def end(self) -> list[PendingMessage]:
         """Stop the clients; the messages that were not answered.
 
         Raises: OSError where a history could not be written.
@@ -55,7 +66,7 @@ class Crowd:
 
     # --- manners: each returns the messages without an answer ---
 
-    def _each(self, place: int, client: Client) -> list[Draft]:
+    def _each(self, place: int, client: TrialClient) -> list[PendingMessage]:
         """Send messages as long as the faults are being done, and then as many as the phase wants."""
         left = self._phase.messages
         stamps, texts = _stamps(self._phase.manner, place), _texts(self._phase.manner)
@@ -70,13 +81,13 @@ class Crowd:
                 self.halt.wait(BREATH)
         return []
 
-    def _slow(self, place: int, client: Client) -> list[Draft]:
+    def _slow(self, place: int, client: TrialClient) -> list[PendingMessage]:
         if place:
             return self._each(place, client)
         draft = client.draft(time_ns() // 1000)
         return [] if client.try_node(client.nodes[0], draft, self.halt, pause=self._others) else [draft]
 
-    def _again(self, place: int, client: Client) -> list[Draft]:
+    def _again(self, place: int, client: TrialClient) -> list[PendingMessage]:
         """Send what was answered once more, to the own node and to the next one."""
         for draft in [draft for draft in client.drafts if draft.answered is not None]:
             for node in client.nodes[:2]:
@@ -85,7 +96,7 @@ class Crowd:
                 self.answers += 1
         return []
 
-    def _twins(self, place: int, client: Client) -> list[Draft]:
+    def _twins(self, place: int, client: TrialClient) -> list[PendingMessage]:
         for _ in range(self._phase.messages):
             draft = client.draft(time_ns() // 1000)
             both = [self._pool.submit(client.deliver, draft, self.halt, node) for node in client.nodes[:2]]

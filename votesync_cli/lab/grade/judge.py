@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.story import Counterexample, concerned, session_of, story
+from votesync_cli.lab.grade.story import FailureStory, concerned, session_of, story
 from votesync_cli.lab.grade.trial import Trial
 from votesync_cli.verify.verdict import Status, Verdict
 
@@ -30,33 +30,33 @@ class Grade(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class PromiseGrade:
     """What one run says of one promise."""
 
     promise: str
     grade: Grade
-    shown: Counterexample | None = None
+    shown: FailureStory | None = None
 
 
-def judge(trial: Trial) -> tuple[Finding, ...]:
+def judge(trial: Trial) -> tuple[PromiseGrade, ...]:
     """A finding for each promise, in the order of `PROMISES`."""
     return tuple(_judge(trial, promise) for promise in named.PROMISES)
 
 
-def _judge(trial: Trial, promise: str) -> Finding:
+def _judge(trial: Trial, promise: str) -> PromiseGrade:
     broken = next(_violations(trial, promise), None)
     if broken is not None:
-        return Finding(promise, Grade.BROKEN, broken)
-    return Finding(promise, Grade.KEPT if _EXERCISED[promise](trial) else Grade.UNTRIED)
+        return PromiseGrade(promise, Grade.BROKEN, broken)
+    return PromiseGrade(promise, Grade.KEPT if _EXERCISED[promise](trial) else Grade.UNTRIED)
 
 
 # --- broken ---
 
 
-def _violations(trial: Trial, promise: str) -> Iterator[Counterexample]:
+def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
     """What breaks the promise, the clearest first."""
     if promise == named.ANSWERED and trial.problem:
-        yield Counterexample(trial.problem, tuple(("log", line) for line in trial.log))
+        yield FailureStory(trial.problem, tuple(("log", line) for line in trial.log))
     yield from _unanswered(trial, promise)
     yield from _strange(trial, promise)
     for verdict in _verdicts(trial, promise):
@@ -69,7 +69,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[Counterexample]:
             yield story(trial, sight.what, messages)
 
 
-def _unanswered(trial: Trial, promise: str) -> Iterator[Counterexample]:
+def _unanswered(trial: Trial, promise: str) -> Iterator[FailureStory]:
     for awaited in trial.awaited:
         late = [message for message in trial.messages if (message.session, message.seq) in awaited.late]
         if awaited.proves == promise and late:
@@ -81,7 +81,7 @@ def _unanswered(trial: Trial, promise: str) -> Iterator[Counterexample]:
             yield story(trial, what, [first], until=awaited.until)
 
 
-def _strange(trial: Trial, promise: str) -> Iterator[Counterexample]:
+def _strange(trial: Trial, promise: str) -> Iterator[FailureStory]:
     """Blocks of another form, and of clients that do not exist. `verify` does not judge them: it cannot know all clients."""
     sessions = {message.session for message in trial.messages}
     for place in trial.blocks:
@@ -94,8 +94,8 @@ def _strange(trial: Trial, promise: str) -> Iterator[Counterexample]:
 
 
 def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
-    found = {verdict.rule: verdict for verdict in trial.report.verdicts} if trial.report is not None else {}
-    yield from (found[rule] for rule in named.RULES.get(promise, ()) if rule in found)
+    by_rule = {verdict.rule: verdict for verdict in trial.report.verdicts} if trial.report is not None else {}
+    yield from (by_rule[rule] for rule in named.RULES.get(promise, ()) if rule in by_rule)
 
 
 # --- exercised ---
@@ -123,11 +123,11 @@ def _has_overtaking(trial: Trial) -> bool:
 
 
 def _answers(trial: Trial) -> Mapping[str, list[int]]:
-    found: dict[str, list[int]] = {}
+    counts: dict[str, list[int]] = {}
     for message in trial.messages:
         if message.answered is not None:
-            found.setdefault(message.session, []).append(message.answered)
-    return found
+            counts.setdefault(message.session, []).append(message.answered)
+    return counts
 
 
 def _is_proven(promise: str, exercised: Callable[[Trial], bool]) -> Callable[[Trial], bool]:

@@ -9,13 +9,13 @@ from dataclasses import replace
 from node_runtime.client.history import History, now_mono
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.lab.grade.card import Played
-from votesync_cli.lab.grade.clients import Client
+from votesync_cli.lab.grade.clients import TrialClient
 from votesync_cli.lab.grade.crowd import Crowd
 from votesync_cli.lab.grade.judge import judge
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.scenarios import SCENARIOS, SEATS, Phase
 from votesync_cli.lab.grade.stage import Stage
-from votesync_cli.lab.grade.trial import Awaited, Fault, Message, Trial, blocks_of
+from votesync_cli.lab.grade.trial import Awaited, Trial, TrialFault, TrialMessage, blocks_of
 from votesync_cli.lab.testbed import trial_cluster
 
 PATIENCE = 10.0  # seconds without any answer until the clients give up
@@ -25,23 +25,23 @@ POLL = 0.01
 ENDS = {"heal": ("partition", "cut", "delay", "drop", "dup", "reorder"), "start": ("kill", "fill-disk"), "unpause": ("pause",)}
 
 
-class Player:
+class TrialPlayer:
     """Plays a scenario once."""
 
     def __init__(self, name: str, seed: int, stage: Stage) -> None:
         self._name, self._seed, self._stage = name, seed, stage
         self._scenario = SCENARIOS[name]
         self._reader = FileReader(stage.output)
-        self._faults: list[Fault] = []
+        self._faults: list[TrialFault] = []
         self._awaited: list[Awaited] = []
         self._clients = [self._client(node) for node in stage.addresses]
 
-    def _client(self, home: int) -> Client:
+    def _client(self, home: int) -> TrialClient:
         """A client whose own node is `home`; the others follow in the order of their numbers."""
         nodes = sorted(self._stage.addresses, key=lambda node: (node < home, node))
         history = History(self._stage.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
         moves = self._scenario.level != "calm"
-        return Client({node: self._stage.addresses[node] for node in nodes}, history, self._reader, moves=moves)
+        return TrialClient({node: self._stage.addresses[node] for node in nodes}, history, self._reader, moves=moves)
 
     def play(self) -> Trial:
         """Play all phases, or up to the first in which an answer is missing.
@@ -92,7 +92,7 @@ class Player:
         if self._stage.talk() == talk:  # links that nobody uses cannot be disturbed
             self._faults = [replace(fault, hit=fault.hit and fault.verb not in ENDS["heal"]) for fault in self._faults]
 
-    def _unwritten(self) -> list[Message]:
+    def _unwritten(self) -> list[TrialMessage]:
         """The messages that were answered and are not in the file."""
         return self._reader.missing(
             draft.message() for client in self._clients for draft in client.drafts if draft.answered is not None
@@ -123,7 +123,7 @@ class Player:
                 over = [fault for fault in self._faults if fault.ended is None and fault.verb in ENDS[verb]]
                 self._faults = [replace(fault, ended=now_mono()) if fault in over else fault for fault in self._faults]
             else:
-                self._faults.append(Fault(verb, done or words, began, hit=bool(done)))
+                self._faults.append(TrialFault(verb, done or words, began, hit=bool(done)))
 
 
 def play(command: str | None, name: str, seed: int, engine: str | None) -> tuple[Played, bool]:
@@ -153,6 +153,6 @@ def _try(command: str | None, name: str, seed: int, engine: str | None) -> Trial
             raise
         return Trial(name, seed, problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
     try:
-        return Player(name, seed, Stage(cluster, seed)).play()
+        return TrialPlayer(name, seed, Stage(cluster, seed)).play()
     finally:
         cluster.close(keep=False)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime.protocol.blocks import native_body
 from votesync_cli.lab.grade.promises import LOSS, PREFIX
-from votesync_cli.lab.grade.trial import Message, Sight
+from votesync_cli.lab.grade.trial import Sight, TrialMessage
 
 
 class FileReader:
@@ -28,7 +28,7 @@ class FileReader:
         except FileNotFoundError:
             return b""
 
-    def missing(self, messages: Iterable[Message]) -> list[Message]:
+    def missing(self, messages: Iterable[TrialMessage]) -> list[TrialMessage]:
         """Those of these messages that are not in the file."""
         held = self.read()
         return [message for message in messages if _line(message.session, message.time, message.text) not in held]

@@ -55,8 +55,8 @@ class Scenario:
     def seated(self, seed: int) -> tuple[Phase, ...]:
         """The phases with the numbers of the nodes that are the victims of this seed."""
         seats = {seat: (seed - 1 + place) % len(SEATS) for place, seat in enumerate(SEATS)}
-        told = (tuple(Template(fault).substitute(seats) for fault in phase.faults) for phase in self.phases)
-        return tuple(replace(phase, faults=faults) for phase, faults in zip(self.phases, told, strict=True))
+        seated_faults = (tuple(Template(fault).substitute(seats) for fault in phase.faults) for phase in self.phases)
+        return tuple(replace(phase, faults=faults) for phase, faults in zip(self.phases, seated_faults, strict=True))
 
 
 WELL = Phase(("heal", "start all"), proves=RECOVERY, first=True)
@@ -122,10 +122,10 @@ SCENARIOS = {
     "loss": Scenario("cruel", "One in five messages between the nodes is lost.", (Phase(("drop all 20%",), first=True), WELL)),
     "duplicates": Scenario("cruel", "Half of what the nodes say comes twice.", (Phase(("dup all 50%",), first=True), WELL)),
     "reordering": Scenario("cruel", "What the nodes say comes out of order.", (Phase(("reorder all 50%",), first=True), WELL)),
-}  # fmt: skip
+}
 
 
-def chosen(level: str | None) -> Iterator[str]:
+def scenarios_up_to(level: str | None) -> Iterator[str]:
     """The names of the scenarios up to a level; None: all."""
     most = LEVELS[-1] if level is None else level
     yield from (name for name, scenario in SCENARIOS.items() if LEVELS.index(scenario.level) <= LEVELS.index(most))

@@ -71,14 +71,14 @@ class Stage:
 
     def _nodes(self) -> Sequence[Mapping[str, Any]]:
         """The nodes as they are now."""
-        found = [row for row in self._cluster.ps() if row["role"] == "node"]
-        self._pids = [row["pid"] for row in found if row["pid"] is not None and row["engine"] == "local"]
-        return found
+        nodes = [row for row in self._cluster.ps() if row["role"] == "node"]
+        self._pids = [row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"]
+        return nodes
 
     def _writer(self) -> int:
         """The node that wrote last."""
-        found: Sequence[bytes] = _BLOCK.findall(self.output.read_bytes()) if self.output.exists() else ()
-        return int(found[-1]) if found else 0
+        writers: Sequence[bytes] = _BLOCK.findall(self.output.read_bytes()) if self.output.exists() else ()
+        return int(writers[-1]) if writers else 0
 
     def _fill_disk(self, room: int) -> str:
         """Let no node write further than `room` bytes behind the end of the shared file, as on a disk that is full then."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from node_runtime.protocol.blocks import native_body, parse_body
-from votesync_cli.lab.grade.trial import Message, Trial
+from votesync_cli.lab.grade.trial import Trial, TrialMessage
 from votesync_cli.result import Quote
 from votesync_cli.verify.verdict import Place
 
@@ -17,7 +17,7 @@ MOST_SENT, MOST_REPLIES = 4, 2
 
 
 @dataclass(frozen=True, slots=True)
-class Counterexample:
+class FailureStory:
     """`what` is wrong, and the lines that show it, each with what kind of line it is."""
 
     what: str
@@ -34,17 +34,17 @@ class Counterexample:
 
 
 def story(
-    trial: Trial, what: str, messages: Sequence[Message], places: Iterable[Place] = (), until: int | None = None
-) -> Counterexample:
+    trial: Trial, what: str, messages: Sequence[TrialMessage], places: Iterable[Place] = (), until: int | None = None
+) -> FailureStory:
     """Tell what happened to these messages, in order of time, and what the file has of them and at these places."""
     start = min((*(message.began for message in trial.messages), *(fault.began for fault in trial.faults)), default=0)
-    told = sorted((*_faults(trial, messages, until), *(line for message in messages for line in _fate(message))))
-    lines = [(kind, f"{(moment - start) / 1e6:.2f} s  {text}") for moment, kind, text in told]
+    events = sorted((*_faults(trial, messages, until), *(line for message in messages for line in _fate(message))))
+    lines = [(kind, f"{(moment - start) / 1e6:.2f} s  {text}") for moment, kind, text in events]
     held = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
     missing = [message for message in messages if not any(_is_about(place, message) for place in held)]
     shown = sorted({*held, *(place for place in places if not place.source)}, key=lambda place: place.line)
     none = [("file", f"nothing of message {message.seq} of client {message.session}") for message in missing]
-    return Counterexample(what, (*lines, *quoted(shown), *none))
+    return FailureStory(what, (*lines, *quoted(shown), *none))
 
 
 def quoted(places: Iterable[Place]) -> tuple[tuple[str, str], ...]:
@@ -62,20 +62,20 @@ def session_of(place: Place) -> str:
     return body.session if body is not None else ""
 
 
-def concerned(trial: Trial, places: Iterable[Place]) -> list[Message]:
+def concerned(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
     """The messages that places of the file or of a history are about."""
-    found = list(places)
-    return [message for message in trial.messages if any(_is_about(place, message) for place in found)]
+    involved = list(places)
+    return [message for message in trial.messages if any(_is_about(place, message) for place in involved)]
 
 
-def _is_about(place: Place, message: Message) -> bool:
+def _is_about(place: Place, message: TrialMessage) -> bool:
     if place.source:
         line = json.loads(place.text)
         return (line.get("session"), line.get("seq")) == (message.session, message.seq)
     return place.text.endswith(f"\nMensagem: {native_body(message.session, message.time, message.text)}")
 
 
-def _fate(message: Message) -> Iterator[tuple[int, str, str]]:
+def _fate(message: TrialMessage) -> Iterator[tuple[int, str, str]]:
     """Each time that it was sent, and each answer."""
     text = message.text if len(message.text) <= SHORT else f"{message.text[:SHORT]}…"
     for number, (moment, node) in enumerate(message.sent):
@@ -93,7 +93,7 @@ def _fate(message: Message) -> Iterator[tuple[int, str, str]]:
         )
 
 
-def _faults(trial: Trial, messages: Sequence[Message], until: int | None) -> Iterator[tuple[int, str, str]]:
+def _faults(trial: Trial, messages: Sequence[TrialMessage], until: int | None) -> Iterator[tuple[int, str, str]]:
     """The faults that were active while these messages were on their way; without messages, all."""
     start = min((message.began for message in messages), default=0)
     end = until or max((message.answered or message.sent[-1][0] for message in messages), default=2**63)

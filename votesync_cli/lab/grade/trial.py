@@ -11,7 +11,7 @@ from votesync_cli.verify.verdict import Place, Report
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class TrialMessage:
     """A message and all that its client did about it.
 
     `sent` has a moment and a node for each time that it was sent. `answered`: when a node first said that it is in the file,
@@ -34,7 +34,7 @@ class Message:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class TrialFault:
     """What was done to the cluster, by which verb; `ended` is None where it lasted to the end.
 
     `hit`: whether there was anything that it could disturb, such as a message on the link that was cut.
@@ -80,8 +80,8 @@ class Trial:
 
     scenario: str
     seed: int
-    messages: tuple[Message, ...] = ()
-    faults: tuple[Fault, ...] = ()
+    messages: tuple[TrialMessage, ...] = ()
+    faults: tuple[TrialFault, ...] = ()
     awaited: tuple[Awaited, ...] = ()
     sights: tuple[Sight, ...] = ()
     looks: int = 0  # how often the reader found new text

@@ -20,7 +20,7 @@ from votesync_cli.flags import check_known
 from votesync_cli.lab.grade.card import Card, Played
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.play import play
-from votesync_cli.lab.grade.scenarios import SCENARIOS, chosen
+from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
 
@@ -33,7 +33,7 @@ NodeArgument = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class ScenarioOptions:
     """What is played."""
 
     only: Annotated[
@@ -53,7 +53,7 @@ class Choice:
 
 def grade(
     common: Common,
-    choice: Choice,
+    choice: ScenarioOptions,
     node: NodeArgument = None,
     junit: Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit's XML.")] = None,
 ) -> Card:
@@ -67,7 +67,7 @@ def grade(
       votesync grade python my_node.py                all, in about three minutes
       votesync grade python my_node.py --scenario dead-node --seed 2
     """
-    names = [choice.scenario] if choice.scenario is not None else list(chosen(choice.only))
+    names = [choice.scenario] if choice.scenario is not None else list(scenarios_up_to(choice.only))
     check_known("scenario", names, SCENARIOS)
     runs = [(name, [choice.seed] if choice.seed else range(1, SCENARIOS[name].seeds + 1)) for name in names]
     command = node[0] if node and len(node) == 1 else shlex.join(node or ()) or None
