@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime
@@ -29,11 +30,13 @@ def duration(text: object) -> float:
     return length
 
 
-def seconds(value: float | None) -> float | None:
-    """Refuse a timeout that nobody can wait for."""
-    if value is not None and not 0 <= value <= YEAR:
-        raise typer.BadParameter(f"{value:g} is not a number of seconds between 0 and {YEAR:,}.")
-    return value
+def seconds(text: object) -> float:
+    """A timeout, as a number of seconds or a duration such as `2m`."""
+    with contextlib.suppress(ValueError):
+        value = parse_duration(str(text))
+        if 0 <= (value := float(str(text)) if value is None else value) <= YEAR:
+            return value
+    raise typer.BadParameter(f"{text} is not a number of seconds between 0 and {YEAR:,}, or a duration such as 2m.")
 
 
 def point_in_time(text: str, now: float) -> float:
@@ -72,7 +75,7 @@ def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> No
 NodesArgument = Annotated[
     list[str], typer.Argument(metavar="NODE...", help=NAMES, autocompletion=completions.nodes, show_default=False)
 ]
-TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", callback=seconds)]
+TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=seconds)]
 RunOption = Annotated[
     Path | None,
     typer.Option(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import io
+import os
 import sys
 
 SIGNS, JSON = "votesync.ascii", "votesync.json"  # names of error handlers
@@ -33,6 +34,9 @@ codecs.register_error(JSON, _in_json)
 
 def settle(*, json: bool = False) -> None:
     """Let both streams take any text. JSON is in UTF-8, or in ASCII where the output has another encoding."""
+    for name, mode in ("stdin", "r"), ("stdout", "w"), ("stderr", "w"):
+        if getattr(sys, name) is None:  # closed by whoever started this, such as a service manager
+            setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=SIGNS)

@@ -15,6 +15,7 @@ from tests import cli
 from tests.waiting import LIMIT
 from votesync_cli.app import VERBS
 from votesync_cli.engines.choice import alone
+from votesync_cli.flags import seconds
 from votesync_cli.project.services import ComposeProject
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -363,3 +364,14 @@ def test_a_concurrent_up_of_a_project_fails_immediately_and_names_the_other(tmp_
         done = votesync(tmp_path, "-p", "twice", "up", "--nodes", "1", "--engine", "local", code=4)
     assert f"starting or removing project twice (process {os.getpid()})" in done.stderr.decode()
     assert not list((tmp_path / ".votesync").glob("up-*")), "the lock leaves nothing behind"
+
+
+def test_a_compose_file_that_notepad_saved_unchanged_is_still_ours(tmp_path):
+    votesync(tmp_path, "generate")
+    file = tmp_path / "compose.yml"
+    file.write_text(file.read_text("utf-8"), "utf-8-sig", newline="\r\n")
+    assert b"Rewrote" in votesync(tmp_path, "generate", "--nodes", "3").stderr
+
+
+def test_a_timeout_may_have_a_unit():
+    assert [seconds(text) for text in ("90", "1m30s", "500ms", "0s", "1e2")] == [90, 90, 0.5, 0, 100]

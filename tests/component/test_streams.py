@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 from tests.windows.session import run
@@ -30,3 +32,9 @@ def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path: Path) 
     strange = [one for one in said if one["code"] not in {0, 2, 4} or "internal error" in str(one["err"])]
     assert not strange, strange
     assert sum("The current directory no longer exists." in str(one["err"]) for one in said) > len(VERBS) / 2
+
+
+def test_closed_streams_are_treated_as_empty(tmp_path):
+    command = ["sh", "-c", '"$0" -m votesync_cli generate --engine local <&- >&- 2>&-', sys.executable]
+    subprocess.run(command, cwd=tmp_path, check=True)
+    assert (tmp_path / "compose.yml").exists()

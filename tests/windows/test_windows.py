@@ -103,7 +103,7 @@ def test_texts_and_files_are_those_of_any_other_system(answers: Mapping[str, Map
     ("command", "result"),
     [
         ("demo vote", " 11 rules ("),
-        ("grade --scenario dead-node --seed 1", "breaks 0"),
+        ("grade --scenario dead-node --seed 1", "keeps 9 promises and breaks none"),
         (r"compare .\central_lock.py --nodes 3 --messages 5 --scenario one-client", "survives survives"),
     ],
 )

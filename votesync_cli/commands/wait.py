@@ -22,7 +22,7 @@ from votesync_cli.result import Answer
 
 LimitOption = Annotated[
     float | None,
-    typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", callback=seconds),
+    typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=seconds),
 ]
 
 BY_SIGNAL = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself

@@ -132,7 +132,7 @@ def read_text(path: Path) -> str:
     Raises: UsageError, EnvironmentFault, ComposeFileError.
     """
     try:
-        return path.read_text(encoding="utf-8")
+        return path.read_text(encoding="utf-8-sig")
     except FileNotFoundError:
         raise UsageError(
             f"There is no {path}.", "Change to the directory of your cluster, or start one here with `votesync up`."
