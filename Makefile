@@ -80,7 +80,7 @@ imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
-	@$(PYTEST) tests/test_tidy.py
+	@$(PYTEST) tests/test_tidy.py tests/test_rules.py
 
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 
@@ -98,8 +98,8 @@ long-tests: $(TESTS) ## Run the tests marked as long
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record
 	$(PYTEST) tests/e2e/faults --numprocesses 2
 
-sim: $(TESTS) ## Simulate 2,000 seeds, or replay one: make sim SEED=7
-	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--jobs $(JOBS))
+sim: $(TESTS) ## Simulate 2,000 seeds, or replay one: make sim SEED=7 (COPIES=1: with copies and compaction)
+	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--jobs $(JOBS)) $(if $(COPIES),--copies)
 
 sim-long: SEEDS ?= $(shell date +%s)000:
 sim-long: $(TESTS) ## Simulate new seeds for a while: make sim-long FOR=600 JOBS=2 SEEDS=100000:

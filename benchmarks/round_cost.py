@@ -21,12 +21,12 @@ from typing import Any, NamedTuple
 from benchmarks.stats import table
 from benchmarks.virtual_loop import Loop, World
 from node_runtime.clock import Clock
-from node_runtime.daemon import open_node
 from node_runtime.disk.storage import Buffer, FileInfo, OsStorage
 from node_runtime.net.secured import Secured
 from node_runtime.node import Node
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import Policy
+from node_runtime.startup import open_node
 from node_runtime.tls import client_context
 from votesync_cli.project.authority import Authority
 

@@ -9,28 +9,20 @@ from __future__ import annotations
 import asyncio
 import errno
 import gc
-import random
 import traceback
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from node_runtime import platform
 from node_runtime.clock import Clock
-from node_runtime.core.consensus import Core
-from node_runtime.core.log import KEPT_BYTES, Log
 from node_runtime.core.members import is_outside
-from node_runtime.core.state import Limits, Seat, Timing
 from node_runtime.disk.faulty import Disks
-from node_runtime.disk.journal import Journal
-from node_runtime.disk.shared_file import MARK_DIR, PrefixCheck, SharedFile, claim
-from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.ending import end_of_service
-from node_runtime.errors import NodeError, SharedFileError
+from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import HardState, Round
+from node_runtime.startup import open_node
 
 
 class PortTaken(NodeError):
@@ -83,85 +75,6 @@ def run(config: NodeConfig) -> int:
             return runner.run(_serve(config, node))
     finally:
         vote_log.close()
-
-
-def open_node(
-    config: NodeConfig,
-    storage: Storage,
-    ticks: Callable[[], int],
-    kept_bytes: int = KEPT_BYTES,
-    shared: Storage | None = None,
-) -> tuple[Core, Journal, SharedFile]:
-    """Replay the journal, compare the shared file with it, and create the core, with `kept_bytes` of rounds in memory.
-
-    `shared` is the disk of the shared file, if it is another one.
-    Raises: JournalError, SharedFileError, DiskError.
-    """
-    with disk_errors(config.data_dir):
-        make_dir(storage, config.data_dir)
-    holder: list[Journal] = []
-    log = Log(lambda first, most: holder[0].read(first, most), kept_bytes)
-    file = SharedFile.open(shared or storage, config.shared_dir)
-    prefix = PrefixCheck(file)
-
-    def on_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
-        log.restore(after, rounds, decided)
-        for round_ in rounds:
-            prefix.feed(round_.offset, rendered(round_))
-
-    journal = Journal.open(
-        storage, config.data_dir, config.cluster_tag, config.node, config.tunables.segment_bytes, on_frame, config.peers
-    )
-    holder.append(journal)
-    marks = f"{config.marks_dir or f'{config.shared_dir}/{MARK_DIR}'}/{config.cluster}"
-    claim(storage, marks, file.path, config.node, journal.fresh, journal.identity, journal.leave_members)
-    synced, copied = min(journal.synced_hint, log.decided), None
-    if config.has_copy:
-        copied = log.find_offset(prefix.good_until)  # the rest is written again (rule 73)
-    else:
-        _check_prefix(config, prefix, log.round(synced).end)
-    return _make_core(config, log, journal, synced, copied, ticks), journal, file
-
-
-def _make_core(
-    config: NodeConfig, log: Log, journal: Journal, synced: int, copied: int | None, ticks: Callable[[], int]
-) -> Core:
-    hard = _standing(journal)  # the last that the disk has to do, so the first timer starts after it (rule 66)
-    tunables = config.tunables
-    return Core(
-        config.node,
-        config.peers,
-        config.policy,
-        Timing.of(config),
-        hard,
-        log,
-        random.Random(config.seed).randint,
-        ticks(),
-        seat=Seat(journal.identity, journal.is_new),
-        limits=Limits(tunables.rounds_in_flight, tunables.round_messages, tunables.writer_turns),
-        synced=synced,
-        copied=copied,
-        queue_messages=tunables.queue_messages,
-    )
-
-
-def _standing(journal: Journal) -> HardState:
-    """Term and vote; a damaged journal starts in a term of its own, above all in which it may have answered (rule 21)."""
-    hard = journal.state
-    if hard.recovering:
-        hard = HardState(hard.term + 1, None, True)
-        journal.save_state(hard)
-    return hard
-
-
-def _check_prefix(config: NodeConfig, prefix: PrefixCheck, synced_end: int) -> None:
-    """A difference in fsynced bytes means foreign changes; a torn write after them is repaired later."""
-    if prefix.mismatch_at is not None and prefix.mismatch_at < synced_end:
-        raise SharedFileError(
-            f"output.txt in {config.shared_dir} differs from this node's journal at byte {prefix.mismatch_at}: another program"
-            " changed it, or one of the two is a copy from another time."
-            " Restore the original, move the file away to have it rebuilt, or run `votesync up --fresh` to start over."
-        )
 
 
 async def _serve(config: NodeConfig, node: Node) -> int:

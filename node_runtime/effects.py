@@ -6,8 +6,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Protocol
 
+from node_runtime.checkpoints.chores import Chores
+from node_runtime.checkpoints.job import Workplace
 from node_runtime.core.consensus import Core
 from node_runtime.core.intake import Accepted, Answer, Refused
 from node_runtime.core.state import CoreState, Leader
@@ -77,6 +80,8 @@ class Duties:
         self._journal = journal
         self._file = file
         self._outside = outside
+        place = Workplace(core.state, journal, file, outside.later, partial(outside.broadcast, bulk=True), outside.trace)
+        self.chores = Chores(place)
 
     def obey(self, out: Output) -> list[Input]:
         """Carry out an output in the order of its fields; returns the results, to be fed back at once.
@@ -90,6 +95,9 @@ class Duties:
             self._send(out.early)
         if out.bulk:
             self._send(out.bulk, bulk=True)
+        if out.install:
+            self.chores.install(out.install[0])
+            out.install.clear()  # in case there is no room for the rounds
         back = self._store(out, state_us) if out.state or out.rounds else []
         if out.replies:
             self._send(out.replies)
@@ -102,6 +110,10 @@ class Duties:
             self._outside.sync(out.sync[-1])
         if out.check:
             self._check_size(out.check[-1])
+        if out.compact:
+            self._journal.compact(out.compact[0])
+        if out.chores:
+            self.chores.work(out.chores)
         for event in out.trace:
             self._outside.trace(event)
         if out.foreign:
@@ -200,13 +212,20 @@ class Duties:
         except FileDiskError as error:
             self._outside.later(FileFailed(error.fact))
 
-    def _compare_part(self, order: Compare) -> Compared:
+    def _compare_part(self, order: Compare) -> Compared | FileFailed:
         log = self._core.state.log
         size = self._file.size()
         after, most = min(order.after, order.upto), SCRUB_BYTES if order.scrub else COMPARE_BYTES
         if self._file.is_another() and not order.scrub:
             self._file.accept()
+            self.chores.fetcher.suspect(0, size)
             after = 0
+        if size < log.base.end:
+            self.chores.fetcher.suspect(size, log.base.end)
+            return FileFailed(
+                f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
+            )
+        after = max(after, log.base.index)
         if log.round(after).end > size:
             after = log.find_offset(size)
         rounds = [round_ for round_ in log.batch(after + 1, most) if round_.index <= order.upto]

@@ -76,7 +76,6 @@ class Node:
         self._core = core
         self._journal = journal
         self._file = file
-        self._duties = Duties(core, journal, file, self)
         self._clock = clock
         self._log = log
         self._faults = LinkFaults(config.node, config.peers, config.seed)
@@ -101,6 +100,7 @@ class Node:
         self._started, self._decided_before = self._clock.steady(), core.state.log.decided
         self.can_take = core.state.intake.has_room  # for the gateway
         self.broadcast, self.flush, self.ticks = self.transport.broadcast, self.transport.flush, clock.steady  # for `Duties`
+        self._duties = Duties(core, journal, file, self)
 
     async def start(self) -> None:
         """Open the peer port, the client port and the admin socket.
@@ -165,7 +165,7 @@ class Node:
     def on_link(self, peer: NodeId, up: bool) -> None:
         """The link to a peer came up or went down."""
         self._trace("peer_up", peer=peer) if up else self._trace("peer_down", peer=peer, reason="connection lost")
-        self.later(LinkChanged(peer, up))
+        self.later(LinkChanged(peer, up, self.transport.level_of(peer)))
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:
         """The link to a peer is too busy for more bulk data, or no longer is."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from node_runtime.core.members import is_outside
+from node_runtime.core.members import below_level, is_outside
 from node_runtime.core.quorum import majority
 from node_runtime.core.state import Candidate, CoreState, FileState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
@@ -27,6 +27,7 @@ def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, An
         "file_error": core.file_error,
         "queue": core.intake.count,
         "sessions": len(core.log.sessions),
+        **_checkpoints(core),
         "healthy": healthy,
         "why": why,
         "writer": core.policy.name.lower(),
@@ -79,6 +80,16 @@ def health_of(core: CoreState) -> tuple[bool, str]:
 def has_current_leader(core: CoreState) -> bool:
     """Whether a leader is known and a round of its term is decided here."""
     return core.role.leader is not None and core.log.round(core.log.decided).term == core.term
+
+
+def _checkpoints(core: CoreState) -> dict[str, Any]:
+    plan, log = core.compaction, core.log
+    return {
+        "checkpoint": plan.checkpoints[-1].index if plan.checkpoints else 0,
+        "compacted": log.base.index,
+        "level": log.level,
+        "level_waits_for": below_level(core, core.members) if plan.is_wanted and not log.level else [],
+    }
 
 
 def _peer(core: CoreState, peer: NodeId, connected: bool) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from itertools import accumulate, islice
 from operator import attrgetter
 from typing import Any
 
-from node_runtime.core import election, members, reads, replication, turns, upkeep
+from node_runtime.core import compaction, election, members, reads, replication, turns, upkeep
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
@@ -32,15 +32,19 @@ from node_runtime.core.state import (
 from node_runtime.core.steps import (
     AddMember,
     Asked,
+    Checkpointed,
     Compared,
     Copied,
+    Fetched,
     FileFailed,
     FileShort,
     FileSynced,
+    GoOn,
     HandOver,
     Input,
     LinkBusy,
     LinkChanged,
+    LookedUp,
     Output,
     Persisted,
     Received,
@@ -51,6 +55,8 @@ from node_runtime.core.steps import (
 from node_runtime.protocol.budget import share
 from node_runtime.protocol.messages import (
     Ballot,
+    Compacted,
+    Fetch,
     Forward,
     Grant,
     HardState,
@@ -59,6 +65,7 @@ from node_runtime.protocol.messages import (
     No,
     NodeId,
     PeerMessage,
+    Piece,
     Policy,
     ReadReply,
     ReadRequest,
@@ -139,15 +146,7 @@ class Core:
         if is_asked:
             reads.ask_leader(core)
         if isinstance(role, Leader):
-            if role.is_pausing or core.now >= role.heartbeat or role.change is not None or role.successor is not None:
-                replication.change_members(core, role)
-            if core.now >= core.file.sync_at:
-                upkeep.look_after(core)
-            if role.gathering.count:
-                replication.close_rounds(core, role)
-            if core.upto.written < core.log.decided or core.file.state is not FileState.GOOD:
-                turns.lead_on(core, role)
-            replication.send_ballots(core, role)
+            _lead(core, role)
         if core.has_copy:
             upkeep.follow(core)
         if core.upto.answered < core.upto.written:
@@ -156,6 +155,10 @@ class Core:
             reads.answer(core)
         if core.intake.answers or core.now >= core.intake.searches.due:
             out.answers.extend(core.intake.take_answers(core.now))
+        if core.intake.searches.for_the_file:
+            out.chores.extend(core.intake.searches.hand_over())
+        if core.now >= core.compaction.due or core.log.last.end >= core.compaction.due_offset:
+            compaction.look_after(core)
         return out
 
     def deadline(self) -> int:
@@ -181,6 +184,19 @@ class Core:
         if core.intake.count or core.reads:
             due_at = min(due_at, core.now + core.timing.retry)
         return due_at
+
+
+def _lead(core: CoreState, role: Leader) -> None:
+    """What a leader does at the end of each step."""
+    if role.is_pausing or core.now >= role.heartbeat or role.change is not None or role.successor is not None:
+        replication.change_members(core, role)
+    if core.now >= core.file.sync_at:
+        upkeep.look_after(core)
+    if role.gathering.count:
+        replication.close_rounds(core, role)
+    if core.upto.written < core.log.decided or core.file.state is not FileState.GOOD:
+        turns.lead_on(core, role)
+    replication.send_ballots(core, role)
 
 
 def _received(core: CoreState, item: Received) -> None:
@@ -232,6 +248,10 @@ def _submitted(core: CoreState, item: Submitted) -> None:
 
 def _asked(core: CoreState, item: Asked) -> None:
     core.reads.waiting.append(Question(item.client, item.session, [], core.now))
+
+
+def _looked_up(core: CoreState, item: LookedUp) -> None:
+    core.intake.searches.end(item.search, item.conflicts)
 
 
 def _file_failed(core: CoreState, item: FileFailed) -> None:
@@ -309,6 +329,9 @@ _PEER_HANDLERS: dict[type, Callable[[CoreState, NodeId, Any], None]] = {
     ReadReply: reads.on_reply,
     Joins: members.on_joins,
     TakeOver: _take_over,
+    Compacted: compaction.on_compacted,
+    Fetch: compaction.on_transfer,
+    Piece: compaction.on_transfer,
 }
 _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     Received: _received,
@@ -326,4 +349,8 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     AddMember: members.on_add,
     RemoveMember: members.on_remove,
     HandOver: members.on_hand_over,
+    GoOn: compaction.on_go_on,
+    Checkpointed: compaction.on_checkpointed,
+    Fetched: compaction.on_fetched,
+    LookedUp: _looked_up,
 }

@@ -309,6 +309,12 @@ class Intake:
         self.answers.append(_accepted((client, session, [(seq, round_.index, offset)], False)))
         return True
 
+    def settle_all(self) -> None:
+        """The log was replaced by a checkpoint, all of which is in the file: answer those who wait for any of it."""
+        self._cursor = None
+        for session, queue in self.queues.items():
+            self._answer_before(queue, self._sessions.last(session) + 1)
+
     def _settle_session(self, queue: SessionQueue, seq: int, round_: Round, offsets: list[int]) -> None:
         """The round's messages seq, seq + 1, … are in the file at these offsets."""
         if queue.first < seq:

@@ -6,10 +6,11 @@ Older rounds are read back through `read`, which the driver backs with the journ
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.budget import KEPT
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import GENESIS, Member, Policy, Round
 
 Read = Callable[[int, int], Sequence[Round]]
@@ -24,7 +25,7 @@ ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, (), _NONE, _NONE, _NONE,
 
 
 class Log:
-    """Rounds 1 to `last.index`; the newest `kept_bytes` are in memory, the rest behind `read(first, max_bytes)`."""
+    """The rounds from `base` to `last`; the newest `kept_bytes` are in memory, the rest behind `read(first, max_bytes)`."""
 
     def __init__(self, read: Read, kept_bytes: int = KEPT_BYTES) -> None:
         self._read = read
@@ -32,11 +33,13 @@ class Log:
         self._rounds: list[Round] = []
         self._bytes = 0
         self._first = 1  # the oldest round in memory
+        self.base = ORIGIN  # older rounds are gone: the journal was compacted
         self.last = ORIGIN
         self.decided = 0
         self.sessions = SessionTable(active=max(1, kept_bytes // BYTES_A_SESSION))
         self.lists: list[tuple[int, tuple[Member, ...]]] = []  # of members, each with its round; the last one counts
         self.expelled: list[tuple[int, bytes]] = []  # keys of former members, each with its round
+        self.raised = 0  # the round that raises the level, if there is one
 
     def append(self, round_: Round) -> None:
         """Put one checked round at the end."""
@@ -47,7 +50,22 @@ class Log:
         self.sessions.apply(round_)
         self.last = round_
         if round_.members:
-            self.lists.append((round_.index, round_.members))
+            self._note_change(round_)
+
+    def start_at(self, checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round) -> None:
+        """Replace everything by a checkpoint. The journal can read back what follows `base`."""
+        last = checkpoint.round
+        self.base, self.last, self.decided = base, last, last.index
+        self._rounds, self._first, self._bytes = [last], last.index, len(last.encoded)
+        self.sessions.start_at(last.index, sessions)
+        self.lists, self.expelled, self.raised = [], [], 0
+        for change in checkpoint.changes:
+            self._note_change(change)
+
+    def _note_change(self, round_: Round) -> None:
+        self.lists.append((round_.index, round_.members))
+        if round_.level:
+            self.raised = round_.index
         if round_.expelled:
             self.expelled.append((round_.index, round_.expelled))
 
@@ -60,6 +78,11 @@ class Log:
     def listed(self) -> int:
         """The round that holds `members`, 0 where there is none."""
         return self.lists[-1][0] if self.lists else 0
+
+    @property
+    def level(self) -> int:
+        """The level that is decided: 1 if every member can follow a compacted log (rule 96)."""
+        return int(0 < self.raised <= self.decided)
 
     def restore(self, after: int, rounds: Sequence[Round], decided: int) -> None:
         """Replay one frame of the journal: `rounds` replace everything after round `after`; `decided` was known by then.
@@ -86,6 +109,8 @@ class Log:
                 self.lists.pop()
             if cut.expelled:
                 self.expelled.pop()
+            if cut.level:
+                self.raised = 0
 
     def decide(self, index: int) -> None:
         """Raise `decided` to `index`."""
@@ -113,6 +138,8 @@ class Log:
             return self._rounds[index - self._first]
         if index == 0:
             return ORIGIN
+        if index == self.base.index:
+            return self.base
         stored = self._read(index, 1)
         assert [round_.index for round_ in stored[:1]] == [index], f"round {index} is not in the journal"
         return stored[0]
@@ -135,8 +162,10 @@ class Log:
         return tuple(self._rounds[start:])
 
     def find_offset(self, offset: int) -> int:
-        """The index of the last round that ends at or before `offset`, by bisection."""
-        low, high = 0, self.last.index
+        """The index of the last round that ends at or before `offset`, or else of the base; by bisection."""
+        low, high = self.base.index, self.last.index
+        if self._rounds and self._rounds[0].end <= offset:
+            low = max(low, self._first)
         while low < high:
             middle = (low + high + 1) // 2
             if self.round(middle).end <= offset:

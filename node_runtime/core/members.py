@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.state import Change, CoreState, Leader, Successor
 from node_runtime.core.steps import AddMember, HandOver, RemoveMember
-from node_runtime.protocol.messages import ANY_JOURNAL, Invite, Joins, Member, No, NodeId, TakeOver
+from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, Invite, Joins, Member, No, NodeId, TakeOver
 
 Members = tuple[Member, ...]
 
@@ -212,7 +212,7 @@ def next_list(core: CoreState, leader: Leader) -> Members | None:
         leader.is_pausing = True
         return None
     _see_off(core, leader)
-    wanted = _wanted(core, leader) or _to_name(core, leader) if leader.successor is None else None
+    wanted = _wanted(core, leader) or _to_name(core, leader) or _to_raise(core) if leader.successor is None else None
     leader.is_pausing = wanted is not None or leader.successor is not None or _is_first_to_come(core, leader)
     return _with_journals(core, leader, wanted) if wanted is not None and log.decided == log.last.index else None
 
@@ -259,6 +259,22 @@ def _to_name(core: CoreState, leader: Leader) -> Members | None:
         return None
     is_enough = not silent or core.log.lists or (core.log.last.end == 0 and len(leader.lately) > 1)
     return core.members if is_enough else None
+
+
+def _to_raise(core: CoreState) -> Members | None:
+    """The members, if a round that lists them again can raise the level now."""
+    return core.members if level_for(core, core.members) else None
+
+
+def level_for(core: CoreState, members: Members) -> int:
+    """The level to raise the log to, or 0: the operator has to want it, and all members have to be able to follow (rule 96)."""
+    is_due = core.compaction.is_wanted and core.log.lists and not core.log.raised
+    return LEVEL if is_due and not below_level(core, members) else 0
+
+
+def below_level(core: CoreState, members: Members) -> list[NodeId]:
+    """Those that run an older version, or may, because they are not connected."""
+    return [member.seat for member in members if member.seat != core.me and core.links.levels.get(member.seat, 0) < LEVEL]
 
 
 def key_of_leaver(leader: Leader, members: Members) -> bytes:

@@ -65,7 +65,8 @@ def answer(core: CoreState) -> None:
 
 
 def _reply(core: CoreState, read: Read) -> None:
-    reply = ReadReply(core.term, read.number, read.upto, core.log.round(read.upto).digest)
+    upto = max(read.upto, core.log.base.index)
+    reply = ReadReply(core.term, read.number, upto, core.log.round(upto).digest)
     if read.sender == core.me:
         on_reply(core, core.me, reply)
     else:

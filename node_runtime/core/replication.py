@@ -6,6 +6,7 @@ Raft's log replication (thesis section 3.5) with rounds as entries and digests i
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from operator import attrgetter
 
 from node_runtime.core import members
@@ -14,7 +15,7 @@ from node_runtime.core.rounds import build_round, check_round, split, summary
 from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, Progress
 from node_runtime.core.steps import LinkChanged, Persisted
 from node_runtime.protocol.codec import encode_member_round
-from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Message, No, NodeId, Policy, Round, Vote
+from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, No, NodeId, Policy, Round, Vote
 
 MAX_BALLOT_BYTES = 256 * 1024
 MAX_IN_FLIGHT = 8 * 1024 * 1024  # bytes of rounds that a peer has not confirmed; what a link of 300 Mbit/s holds in 200 ms
@@ -86,7 +87,10 @@ def change_members(core: CoreState, leader: Leader) -> None:
     listed = members.next_list(core, leader)
     if listed is None:
         return
-    round_ = encode_member_round(core.log.last, core.term, listed, members.key_of_leaver(leader, listed))
+    level = members.level_for(core, listed)
+    round_ = encode_member_round(core.log.last, core.term, listed, members.key_of_leaver(leader, listed), level)
+    if level:
+        core.trace("level", level=level)
     core.log.append(round_)
     core.out.rounds.append(round_)
     change = leader.change
@@ -162,12 +166,23 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
     for peer, progress in leader.peers.items():
         if peer == leader.waits_for:
             continue
+        if progress.next <= core.log.base.index:
+            if not is_due:
+                continue
+            _refer_to_checkpoint(core, leader, peer)
         has_all = progress.next > last and not progress.probing
         if (is_due or not has_all) and progress.up and peer not in core.links.busy:
             rounds = _next_rounds(core, progress, check=is_due)
             if rounds is not None:
                 _send_ballot(core, leader, peer, rounds, made)
                 leader.has_more |= _can_send(core, progress)
+
+
+def _refer_to_checkpoint(core: CoreState, leader: Leader, peer: NodeId) -> None:
+    """A peer may need rounds that are gone: tell it, and ask with each heartbeat whether it has the base by now."""
+    base = core.log.base
+    core.out.early.append((peer, Compacted(core.term, base.index, base.digest)))
+    leader.peers[peer].start_over(base.index + 1, leader.request)
 
 
 def _send_heartbeats(core: CoreState, leader: Leader) -> None:
@@ -259,7 +274,7 @@ def on_persisted(core: CoreState, persisted: Persisted) -> None:
     """
     core.election.slack = 2 * min(persisted.waited, LONGEST_WAIT)
     index = persisted.index
-    if index > core.log.last.index or core.log.round(index).term != persisted.term:
+    if not core.log.base.index <= index <= core.log.last.index or core.log.round(index).term != persisted.term:
         return
     core.upto.persisted = max(core.upto.persisted, index)
     if core.recovering:
@@ -306,6 +321,7 @@ def on_link(core: CoreState, changed: LinkChanged) -> None:
     peer, up = changed.peer, changed.up
     (core.links.down.discard if up else core.links.down.add)(peer)
     core.links.busy.discard(peer)
+    core.links.levels[peer] = changed.level if up else 0
     leader = core.role
     if isinstance(leader, Leader) and peer in leader.peers:
         progress = leader.peers[peer]
@@ -328,6 +344,8 @@ def _note_times(core: CoreState, leader: Leader, node: NodeId, first: int, last:
 def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     """Check a ballot of the current leader, append its rounds, and return the vote to send once they are durable."""
     log = core.log
+    if ballot.prev_index < log.base.index and (ballot.prev_index or ballot.rounds):
+        ballot = _from_base(ballot, log.base)
     if ballot.prev_index > log.last.index:
         return Vote(core.term, ballot.request, log.last.index, No.GAP, core.seat.journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
@@ -357,6 +375,12 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     if reason is not No.YES:
         core.trace("vote", first=confirmed + 1, round=confirmed + 1, digest="", ok=False, reason=reason.name.lower())
     return Vote(core.term, ballot.request, confirmed, reason, core.seat.journal)
+
+
+def _from_base(ballot: Ballot, base: Round) -> Ballot:
+    """A ballot without what this node has forgotten. That is decided, so the leader has the same (rule 12)."""
+    rounds = tuple([round_ for round_ in ballot.rounds if round_.index > base.index])
+    return replace(ballot, prev_index=base.index, prev_term=base.term, prev_digest=base.digest, rounds=rounds)
 
 
 def _take(core: CoreState, round_: Round, taken: list[Round]) -> No:

@@ -2,7 +2,8 @@
 
 The session table names the round of a message, or a later one if it is old. From there, the log is searched backwards, segment
 by segment. What a segment holds is remembered, so that nobody reads it in vain twice; and whatever is read is looked at for all
-searches. The one that has waited longest decides where to read, so each of them ends.
+searches. The one that has waited longest decides where to read, so each of them ends. One that reaches the base of a compacted
+log goes on in the file (`checkpoints/lookup`).
 """
 
 from __future__ import annotations
@@ -97,6 +98,8 @@ class Searches:
         self._log = log
         self._near: deque[Search] = deque()
         self._far: list[Search] = []  # the oldest first
+        self.for_the_file: list[Search] = []  # they have reached the base of the log
+        self._in_file: list[Search] = []
         self.due = NEVER  # when to go on
         self._paused_until = 0
         self._bytes = 0
@@ -107,10 +110,10 @@ class Searches:
         self._index_bytes = 0
 
     def __len__(self) -> int:
-        return len(self._near) + len(self._far)
+        return len(self._near) + len(self._far) + len(self._in_file)
 
     def __iter__(self) -> Iterator[Search]:
-        return chain(self._far, self._near)
+        return chain(self._in_file, self._far, self._near)
 
     def begin(self, messages: Sequence[Message], client: Any) -> bool:
         """Look for messages of one session with consecutive numbers, all of which are in the log; False if too many wait."""
@@ -134,15 +137,34 @@ class Searches:
         while self._far and self._spent < _BUDGET:
             done += self._search_far()
         self._bytes -= sum(size_of(search.messages) for search in done)
-        self._paused_until = now + PAUSE if self else now
-        self.due = self._paused_until if self else NEVER
+        has_more = self._near or self._far
+        self._paused_until = now + PAUSE if has_more else now
+        self.due = self._paused_until if has_more else NEVER
         return done
+
+    def hand_over(self) -> list[Search]:
+        """The searches that have to go on in the file, each once."""
+        searches, self.for_the_file = self.for_the_file, []
+        return searches
+
+    def end(self, search: Search, conflicts: frozenset[int]) -> None:
+        """The rest of a search was compared with the file, which does not tell the rounds."""
+        for seq in range(search.first, search.wanted + 1):
+            if seq not in search.rows:
+                search.rows[seq] = seq, None, None
+                search.conflicts |= conflicts & {seq}
+        search.wanted = search.first - 1
+        self._in_file.remove(search)
+        self._near.append(search)
+        self.due = min(self.due, self._paused_until)
 
     def _round_of(self, message: Message) -> int:
         return min(self._log.sessions.round_of(message.session, message.seq), self._log.decided)
 
     def _look_near(self, search: Search) -> bool:
         """Most repeated messages are new enough for the session table to name their round."""
+        if search.index <= self._log.base.index:
+            return False
         opened = self._opened.get(search.index)
         self._spent += _LOOK
         if opened is None:
@@ -157,6 +179,10 @@ class Searches:
         """Take a step back for the oldest search; returns those that have come to their end."""
         if self._reading is None:
             search = self._far[0]
+            if 0 < self._log.base.index >= search.index:
+                self._in_file.append(self._far.pop(0))
+                self.for_the_file.append(search)
+                return []
             segment = (search.index - 1) // SEGMENT
             if not self._may_hold(segment, search):
                 search.index = segment * SEGMENT
@@ -184,6 +210,7 @@ class Searches:
     def _read(self, reading: _Reading) -> None:
         """Read the next rounds of a segment."""
         end = min((reading.segment + 1) * SEGMENT, self._log.decided)
+        reading.next = max(reading.next, self._log.base.index + 1)
         rounds = [round_ for round_ in self._log.batch(reading.next, _READ) if round_.index <= end]
         wanted = defaultdict[str, list[Search]](list)
         for search in self._far:

@@ -9,9 +9,13 @@ because only those that were active lately are held as Python objects; all other
 
 from __future__ import annotations
 
-import struct
 from array import array
 from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+from heapq import merge
+from itertools import chain, groupby
+from operator import itemgetter
 
 from node_runtime.protocol.messages import Round
 
@@ -19,6 +23,11 @@ ACTIVE = 16_384  # so many sessions are held as objects at least, and twice as m
 MARKS = 1 << 20  # shared by all of these; each has at least `LEAST_MARKS`
 LEAST_MARKS = 64
 ENTRY_BYTES = 24
+_KEY_BYTES = 12
+_ROUND_BITS = 40
+_PREFIX = 2  # bytes of a key that name its bucket
+
+_prefix_of = itemgetter(0)
 
 
 class SessionTable:
@@ -39,6 +48,13 @@ class SessionTable:
 
     def __len__(self) -> int:
         return self._count
+
+    def start_at(self, index: int, entries: Iterable[bytes]) -> None:
+        """Replace everything by the sessions of the checkpoint of a round."""
+        self._active, self._fading = {}, {}
+        del self._idle  # first, for two tables may not fit into memory
+        self._idle = IdleSessions(entries)
+        self._count, self.final = len(self._idle), index
 
     def last(self, session: str) -> int:
         """The last number of a session, 0 for one that was never seen."""
@@ -125,49 +141,74 @@ class SessionTable:
 
 
 class IdleSessions:
-    """The last mark of many sessions, found by 96 bits of hashes of their names.
+    """The last mark of many sessions, each under `key_of` its name.
 
-    The entries are spread over buckets of a few kilobytes, so that a search is one call of `bytearray.find`. The hashes are
-    Python's own: nobody outside knows their key, so nobody can choose names that collide, and they never leave the process.
+    The entries are spread over buckets of a few kilobytes by their first bytes, so that a search is one call of
+    `bytearray.find`. They are sorted, so the buckets one behind the other are the sessions of a checkpoint.
     """
 
-    _BUCKETS = 1 << 16
-    _KEY = struct.Struct("<qi")
-    _ROUND_BITS = 40
+    def __init__(self, entries: Iterable[bytes] = ()) -> None:
+        self._buckets = dict(_buckets_of(entries))
 
-    def __init__(self) -> None:
-        self._buckets: dict[int, bytearray] = {}
+    def __len__(self) -> int:
+        return sum(map(len, self._buckets.values())) // ENTRY_BYTES
 
     def row(self, session: str) -> array[int]:
         """A new row with the session's mark, or an empty one."""
-        bucket, key = self._place(session)
-        at = _entry(bucket, key)
-        if at < 0:
-            return array("Q")
-        mark = int.from_bytes(bucket[at + len(key) : at + ENTRY_BYTES], "little")
-        return array("Q", (mark >> self._ROUND_BITS, mark & (1 << self._ROUND_BITS) - 1))
+        key = key_of(session)
+        bucket = self._buckets.get(key[:_PREFIX], b"")
+        at = bucket.find(key)
+        while at > 0 and at % ENTRY_BYTES:
+            at = bucket.find(key, at + 1)
+        return array("Q", () if at < 0 else mark_of(bucket[at : at + ENTRY_BYTES]))
 
     def store(self, session: str, last: int, index: int) -> None:
         """Set the mark of a session."""
-        bucket, key = self._place(session)
-        at = _entry(bucket, key)
-        entry = key + (last << self._ROUND_BITS | index).to_bytes(ENTRY_BYTES - len(key), "little")
-        if at < 0:
-            bucket += entry
-        else:
-            bucket[at : at + ENTRY_BYTES] = entry
+        entry = key_of(session) + (last << _ROUND_BITS | index).to_bytes(ENTRY_BYTES - _KEY_BYTES, "little")
+        _put(self._buckets.setdefault(entry[:_PREFIX], bytearray()), entry)
 
-    def _place(self, session: str) -> tuple[bytearray, bytes]:
-        first = hash(session)
-        bucket = self._buckets.get(first % self._BUCKETS)
-        if bucket is None:
-            bucket = self._buckets[first % self._BUCKETS] = bytearray()
-        return bucket, self._KEY.pack(first, hash(f"{session} ") >> 32)
+    def merged_with(self, older: Iterable[bytes]) -> Iterator[bytearray]:
+        """These entries, and the `older` ones of all other sessions: sorted, a bucket at a time."""
+        own = ((prefix, self._buckets[prefix]) for prefix in sorted(self._buckets))
+        for _, buckets in groupby(merge(_buckets_of(older), own, key=_prefix_of), _prefix_of):
+            merged, *others = [bucket for _, bucket in buckets]
+            for newer in others:
+                for at in range(0, len(newer), ENTRY_BYTES):
+                    _put(merged, newer[at : at + ENTRY_BYTES])
+            yield merged
 
 
-def _entry(bucket: bytearray, key: bytes) -> int:
-    """Where the entry with this key starts, or -1."""
-    at = bucket.find(key)
-    while at > 0 and at % ENTRY_BYTES:
-        at = bucket.find(key, at + 1)
-    return at
+def key_of(session: str) -> bytes:
+    """96 bits that every process computes alike: too many for anybody to find a name with the key of another one's."""
+    return blake2b(session.encode(), digest_size=_KEY_BYTES).digest()
+
+
+def mark_of(entry: bytes | bytearray) -> tuple[int, int]:
+    """A session's last number, and the round that holds it."""
+    return divmod(int.from_bytes(entry[_KEY_BYTES:], "little"), 1 << _ROUND_BITS)
+
+
+def _put(bucket: bytearray, entry: bytes | bytearray) -> None:
+    key = entry[:_KEY_BYTES]
+    at = _first_from(bucket, key)
+    bucket[at : at + (ENTRY_BYTES if bucket.startswith(key, at) else 0)] = entry
+
+
+def _first_from(entries: bytes | bytearray, key: bytes | bytearray) -> int:
+    """Where the first of some sorted entries starts that is not less than `key`."""
+    return ENTRY_BYTES * bisect_left(range(0, len(entries), ENTRY_BYTES), key, key=lambda at: entries[at : at + _KEY_BYTES])
+
+
+def _buckets_of(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bytearray]]:
+    """Sorted entries, which come in chunks of any number of them, by bucket."""
+    for prefix, parts in groupby(chain.from_iterable(map(_split, chunks)), _prefix_of):
+        yield prefix, bytearray().join([part for _, part in parts])
+
+
+def _split(entries: bytes) -> Iterator[tuple[bytes, bytes]]:
+    start = 0
+    while start < len(entries):
+        prefix = entries[start : start + _PREFIX]
+        end = max(start + ENTRY_BYTES, _first_from(entries, prefix + b"\xff" * _KEY_BYTES))
+        yield prefix, entries[start:end]
+        start = end

@@ -19,6 +19,7 @@ from node_runtime.core.quorum import Tally, reached_by_majority
 from node_runtime.core.rounds import Gathering, turns_of
 from node_runtime.core.steps import Output
 from node_runtime.core.waits import Waits
+from node_runtime.protocol.checkpoint import Stretch
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
@@ -359,6 +360,25 @@ class PeerLinks:
     seats: set[NodeId] = field(default_factory=set)  # all that it has ever heard of as members
     down: set[NodeId] = field(default_factory=set)
     busy: set[NodeId] = field(default_factory=set)  # they take no more bulk data for now
+    levels: dict[NodeId, int] = field(default_factory=dict)  # the highest level of the log that each can follow
+
+
+@dataclass(slots=True)
+class Compaction:
+    """This node's checkpoints, and whether it forgets the rounds before them (see `compaction`)."""
+
+    every: int = 16 * 1024 * 1024  # bytes of the file from one checkpoint to the next
+    is_wanted: bool = False
+    checkpoints: tuple[Round, ...] = ()  # the rounds of the newest two
+    damaged: tuple[Stretch, ...] = ()  # what was wrong in its copy before the base when the node started
+    next_base: Round | None = None
+    due: int = 0  # when to look after them: at this tick,
+    due_offset: int = 0  # or when the log has reached this byte of the file
+
+    @property
+    def spare_bytes(self) -> int:
+        """How far the file may grow while a leader keeps old rounds for a member that is behind."""
+        return 16 * self.every
 
 
 @dataclass(slots=True, kw_only=True)
@@ -388,6 +408,7 @@ class CoreState:
     upto: Watermarks
     writer: OwnTurns = field(default_factory=OwnTurns)
     turn_cache: dict[Digest, tuple[Turn, ...]] = field(default_factory=dict)
+    compaction: Compaction = field(default_factory=Compaction)
     file: FileCare
     file_error: str = ""  # of the file's disk, until it works again
     seen_written: bool = False  # whether a round was reported as written since this node started

@@ -11,6 +11,8 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from node_runtime.core.intake import Answer
+from node_runtime.core.search import Search
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import HardState, Member, Message, NodeId, PeerMessage, Round
 from node_runtime.protocol.values import value
 
@@ -111,6 +113,7 @@ class LinkChanged:
 
     peer: NodeId
     up: bool
+    level: int = 0  # the highest that the peer can follow
 
 
 @value
@@ -144,6 +147,35 @@ class HandOver:
     seat: NodeId
 
 
+@value
+class GoOn:
+    """The chores have more to do, or may have."""
+
+
+@value
+class Checkpointed:
+    """A checkpoint was made; these are the rounds of the two newest."""
+
+    last_two: tuple[Round, ...]
+
+
+@value
+class Fetched:
+    """Another node's checkpoint is on the disk, and this node's copy of the file is fsynced up to its round."""
+
+    checkpoint: Checkpoint
+    sessions: Iterable[bytes]
+    source: NodeId
+
+
+@value
+class LookedUp:
+    """The file has the messages that a search was missing, but other texts under the numbers in `conflicts`."""
+
+    search: Search
+    conflicts: frozenset[int]
+
+
 Input = (
     Received
     | Submitted
@@ -160,6 +192,10 @@ Input = (
     | AddMember
     | RemoveMember
     | HandOver
+    | GoOn
+    | Checkpointed
+    | Fetched
+    | LookedUp
 )
 
 
@@ -202,6 +238,16 @@ class Compare:
 
 
 @value
+class CatchUp:
+    """Fetch the checkpoint of this round or a later one, and the file up to there; then feed `Fetched`."""
+
+    round: int
+
+
+Chore = GoOn | CatchUp | Received | Search  # what is `Received` belongs to a transfer; a `Search` goes on in the file
+
+
+@value
 class Output:
     """What the driver has to do after a step, in the order of the fields."""
 
@@ -209,6 +255,7 @@ class Output:
     state: list[HardState] = field(default_factory=list)  # fsync the newest before anything below
     early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: rests on no round of this step (rule 8)
     bulk: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # the same, where nothing else waits behind it
+    install: list[int] = field(default_factory=list)  # let the journal begin with the fetched checkpoint of this round
     rounds: list[Round] = field(default_factory=list)  # replace what follows the first one's parent; fsync; feed `Persisted`
     replies: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: may rest on the rounds above
     copies: list[Copy] = field(default_factory=list)  # pwrite; then feed `Copied`
@@ -217,5 +264,7 @@ class Output:
     answers: list[Answer] = field(default_factory=list)  # to clients, in order
     sync: list[int] = field(default_factory=list)  # fsync the shared file some time; then feed `FileSynced`
     check: list[int] = field(default_factory=list)  # feed `FileShort` if the shared file is shorter than this
+    compact: list[int] = field(default_factory=list)  # let the journal begin with its own checkpoint of this round
+    chores: list[Chore] = field(default_factory=list)  # work on checkpoints for a moment
     trace: list[dict[str, Any]] = field(default_factory=list)  # to the vote log
     foreign: list[int] = field(default_factory=list)  # end the process: somebody else wrote the file from this byte on

@@ -173,7 +173,7 @@ def _tell_all(core: CoreState, chain: Chain) -> None:
 
 def same_round(core: CoreState, index: int, digest: bytes) -> Round | None:
     """The round that a peer names, if this node holds the same one."""
-    round_ = core.log.round(index) if 1 <= index <= core.log.last.index else None
+    round_ = core.log.round(index) if core.log.base.index < index <= core.log.last.index else None
     return round_ if round_ is not None and round_.digest == digest else None
 
 
@@ -185,8 +185,8 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
     if grant.round > core.log.last.index:
         core.writer.early_grant = (sender, grant)  # the ballot with the round comes on another connection and may arrive later
         return
-    round_ = core.log.round(grant.round)
-    if round_.digest != grant.digest:
+    round_ = core.log.round(grant.round) if grant.round > core.log.base.index else None
+    if round_ is None or round_.digest != grant.digest:
         _refuse(core, leader, grant, short=False)
         return
     if grant.round > core.log.decided:  # only decided rounds are granted
@@ -223,7 +223,7 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     leader = core.role.leader
     if write.term != core.term or leader is None:
         return
-    if done.short or done.error:
+    if done.short or done.error or write.round <= core.log.base.index:
         _refuse(core, leader, write, short=done.short)
         return
     round_ = core.log.round(write.round)

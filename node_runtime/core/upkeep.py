@@ -61,6 +61,8 @@ def on_compared(core: CoreState, compared: Compared) -> None:
     is_scrubbed = core.has_copy and care.state is FileState.GOOD
     if not core.keeps_file or (care.state is not FileState.COMPARING and not is_scrubbed):
         return
+    if compared.after < core.log.base.index:  # the log has got another base meanwhile
+        return
     end = core.log.round(compared.index).end
     if compared.changed or not is_scrubbed:
         core.upto.synced = min(

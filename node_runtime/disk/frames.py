@@ -72,7 +72,7 @@ def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | No
     """
     if len(header) < SEGMENT_HEADER:
         return None
-    check_version(path, header, _SEGMENT_MAGIC, JOURNAL_VERSION, _SEGMENT.size)
+    check_version(path, header, _SEGMENT_MAGIC, (JOURNAL_VERSION,), _SEGMENT.size)
     head = header[: _SEGMENT.size]
     magic, version, node, tag, stored_number, first = _SEGMENT.unpack(head)
     if magic != _SEGMENT_MAGIC or _CRC.unpack_from(header, _SEGMENT.size)[0] != zlib.crc32(head):
@@ -93,7 +93,7 @@ def owner_of(header: bytes, path: str) -> Owner | None:
     """
     if len(header) < SEGMENT_HEADER:
         return None
-    check_version(path, header, _SEGMENT_MAGIC, JOURNAL_VERSION, _SEGMENT.size)
+    check_version(path, header, _SEGMENT_MAGIC, (JOURNAL_VERSION,), _SEGMENT.size)
     if _CRC.unpack_from(header, _SEGMENT.size)[0] != zlib.crc32(header[: _SEGMENT.size]):
         return None
     magic, _, node, tag, _, _ = _SEGMENT.unpack_from(header)

@@ -1,16 +1,24 @@
 """A sparse index of the rounds in the journal, which also knows the rounds that a later leader has replaced.
 
-Memory is one entry per 64 KiB of journal, so it stays flat for millions of messages.
+Memory is one entry per 64 KiB of journal, and only since the newest checkpoint: each takes the entries before it
+into a file.
 """
 
 from __future__ import annotations
 
+import hashlib
+import struct
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from typing import NamedTuple
+
+from node_runtime.protocol.checkpoint import SEAL_BYTES, seal
+from node_runtime.protocol.wire import Reader, column_bytes
 
 _STEP = 64 * 1024
 _ENDLESS = 2**63
+_MAGIC = b"VSI1"  # with the version of the format
+_HEADER = struct.Struct("<4sIQQQQII")  # magic, `Resume`, floor, last, number of entries, number of cuts
 
 
 class Place(NamedTuple):
@@ -20,11 +28,19 @@ class Place(NamedTuple):
     offset: int
 
 
-class RoundMap:
-    """Knows the last live round and finds the frame to start reading from."""
+class Resume(NamedTuple):
+    """The frame at which a replay goes on behind a checkpoint: the one with its round, or the next to be written."""
 
-    def __init__(self) -> None:
-        self.last = 0
+    segment: int
+    offset: int
+    frame: int
+
+
+class RoundMap:
+    """Finds the frame to start reading from, for the live rounds after `floor` up to `last`."""
+
+    def __init__(self, floor: int = 0) -> None:
+        self.floor = self.last = floor
         self._since = _STEP
         self._firsts = array("Q")
         self._segments = array("I")
@@ -55,6 +71,10 @@ class RoundMap:
         self._since += size
         self.last = last
 
+    def has(self, index: int) -> bool:
+        """Whether this is the map for a round."""
+        return self.floor < index <= self.last
+
     def find(self, index: int) -> Place:
         """A frame at or before the one that holds the live round `index`, which must exist."""
         at = bisect_right(self._firsts, index) - 1
@@ -64,6 +84,33 @@ class RoundMap:
         """The highest round of frame `number` that no later frame has replaced."""
         at = bisect_right(self._cut_frames, number)
         return self._cut_afters[at] if at < len(self._cut_afters) else _ENDLESS
+
+    def encode(self, upto: int, resume: Resume) -> bytes:
+        """The index file of the checkpoint of round `upto`: the map up to there, which will never change."""
+        count, cuts = bisect_right(self._firsts, upto), bisect_left(self._cut_afters, upto)
+        data = _HEADER.pack(_MAGIC, *resume, self.floor, upto, count, cuts)
+        data += column_bytes(self._firsts[:count], self._segments[:count], self._offsets[:count])
+        data += column_bytes(self._cut_frames[:cuts], self._cut_afters[:cuts])
+        return data + seal(hashlib.sha256(data))
+
+    @classmethod
+    def decode(cls, data: bytes) -> tuple[Resume, RoundMap] | None:
+        """What `encode` wrote; None if it is damaged."""
+        if not data.startswith(_MAGIC) or not data.endswith(seal(hashlib.sha256(data[:-SEAL_BYTES]))):
+            return None
+        reader, rounds = Reader(data), cls()
+        _, segment, offset, frame, rounds.floor, rounds.last, count, cuts = reader.take(_HEADER)
+        rounds._firsts, rounds._segments, rounds._offsets = reader.columns("QIQ", count)
+        rounds._cut_frames, rounds._cut_afters = reader.columns("QQ", cuts)
+        return Resume(segment, offset, frame), rounds
+
+    def forget(self, upto: int, resume: Resume) -> None:
+        """Drop what `encode` has written."""
+        count, cuts = bisect_right(self._firsts, upto), bisect_left(self._cut_afters, upto)
+        for column, first in (self._firsts, upto), (self._segments, resume.segment), (self._offsets, resume.offset):
+            column[:count] = array(column.typecode, [first])
+        del self._cut_frames[:cuts], self._cut_afters[:cuts]
+        self.floor = upto
 
     def __len__(self) -> int:
         return len(self._firsts)

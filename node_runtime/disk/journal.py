@@ -7,14 +7,16 @@ failed was to reserve room for a new segment.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 
 from node_runtime import platform
+from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFile, CheckpointFiles
 from node_runtime.disk.frames import (
     FRAME_HEAD,
     PROMISED_BYTES,
     SEGMENT_HEADER,
+    Frame,
     FrameReader,
     Owner,
     decode_promised,
@@ -22,7 +24,8 @@ from node_runtime.disk.frames import (
     encode_promised,
     encode_segment_header,
 )
-from node_runtime.disk.replay import End, OnFrame, Scan, Tail, segment_name, segment_numbers
+from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.replay import BEGINNING, NOTHING, End, OnFrame, Scan, Tail, segment_name, segment_numbers
 from node_runtime.disk.storage import (
     Storage,
     check_in_place,
@@ -30,12 +33,15 @@ from node_runtime.disk.storage import (
     disk_error,
     disk_errors,
     make_dir,
+    opened,
     prepare,
     publish,
+    remove,
     write_all,
 )
 from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError, JournalFull, JournalGone, NodeError
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.codec import pack_rounds, unpack_rounds
 from node_runtime.protocol.messages import HardState, Round
 
@@ -46,6 +52,9 @@ PROMISED_NAME = "promised"
 LOCK_NAME = "lock"
 _BLOCK = 4096
 _COPY = 1024 * 1024
+
+OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
+"""Called before any frame with the checkpoint that a replay begins with, its sessions, and the base of a compacted log."""
 
 
 class Journal:
@@ -70,6 +79,9 @@ class Journal:
         self._promised = -1
         self._end = self._size = 0
         self._number = 0
+        self._oldest = self._first_needed = 1  # segments
+        self._map = RoundMap()
+        self.checkpoints = CheckpointFiles(storage, self._directory, owner.tag)
 
     @classmethod
     def open(
@@ -81,6 +93,7 @@ class Journal:
         segment_bytes: int,
         on_frame: OnFrame,
         members: Iterable[int] = (),
+        on_checkpoint: OnCheckpoint | None = None,
     ) -> Journal:
         """Lock the directory, read term and vote, replay the rounds; create whatever does not exist yet.
 
@@ -95,7 +108,7 @@ class Journal:
             undo.callback(state.close)
             journal = cls(storage, data_dir, owner, segment_bytes, lock, state)
             undo.callback(journal._close_segment)
-            journal._recover(on_frame)
+            journal._recover(on_frame, on_checkpoint)
             undo.pop_all()
         return journal
 
@@ -201,21 +214,95 @@ class Journal:
         Raises: JournalError where the stored bytes are no longer what was written; DiskError.
         """
         self._check_usable()
-        if not 1 <= first <= self._map.last:
+        base = self.checkpoints.base
+        if not (0 if base is None else base.round.index) < first <= self._map.last:
             return []
         rounds: list[Round] = []
-        try:
-            segment, offset = self._map.find(first)
-            while segment <= self._segment and self._read_segment(segment, offset, first, max_bytes, rounds):
-                segment, offset = segment + 1, SEGMENT_HEADER
-        except OSError as error:
-            raise self._fail(error) from None
+        size = 0
+        with self._failing(), closing(self._frames(first)) as frames:
+            for _, frame, live_to in frames:
+                skipped = first + len(rounds) - frame.after - 1
+                for round_ in unpack_rounds(frame.payload, frame.held)[skipped : live_to - frame.after]:
+                    size += len(round_.encoded)
+                    if rounds and size > max_bytes:
+                        return rounds
+                    rounds.append(round_)
         if not rounds:
-            raise JournalError(
-                f"round {first} cannot be read back from {self._directory} (rule 21). Restart the node: it will detect the"
-                " damage and fetch the rounds from the others."
-            )
+            raise self.damaged(f"round {first}")
         return rounds
+
+    def damaged(self, what: str) -> JournalError:
+        """The error for something that cannot be read back. The next start replays all segments, and so finds the damage.
+
+        Raises: DiskError.
+        """
+        with self._failing():
+            self.checkpoints.forget_all_but_base()
+            self.checkpoints.tidy()
+        return JournalError(
+            f"{what} cannot be read back from {self._directory} (rule 21). Restart the node: it will detect the damage and"
+            " fetch the rounds from the others."
+        )
+
+    def sessions_of(self, file: CheckpointFile) -> Iterator[bytes]:
+        """The sessions of a checkpoint, read as they are needed.
+
+        Raises: DiskError.
+        """
+        with self._failing():
+            yield from self.checkpoints.sessions(file)
+
+    def add_checkpoint(self, draft: CheckpointFile) -> None:
+        """Let the next start begin with this checkpoint of a decided round of the journal.
+
+        Raises: OSError, JournalError.
+        """
+        index = draft.round.index
+        with closing(self._frames(index)) as frames:
+            resume = next((Resume(segment, frame.start, frame.number) for segment, frame, _ in frames), None)
+        if resume is None:
+            raise self.damaged(f"round {index}")
+        self.checkpoints.publish(draft, self._map.encode(index, resume), CHECKPOINT)
+        self._map.forget(index, resume)
+
+    def compact(self, index: int) -> None:
+        """Let the log begin with the checkpoint of this round; `delete_one` gives the room back.
+
+        Raises: JournalError, DiskError.
+        """
+        with self._failing():
+            resume = self.checkpoints.resume(index)
+            if resume is None:
+                raise self.damaged(f"the index of round {index}")
+            self._state.note_compaction()
+            self.checkpoints.rename(self.checkpoints.files[index], BASE)
+        self._first_needed = resume.segment
+
+    def install(self, draft: CheckpointFile) -> None:
+        """Replace all rounds by another node's checkpoint; durable on return.
+
+        Raises: JournalFull, after which the same call may be made again; DiskError.
+        """
+        rounds, resume = RoundMap(draft.round.index), Resume(self._segment, self._end, self._number + 1)
+        self._state.note_compaction()
+        try:
+            self.checkpoints.publish(draft, rounds.encode(rounds.floor, resume), BASE)
+        except OSError as error:
+            raise (
+                disk_error(self._directory, error, JournalFull) if error.errno in platform.FULL else self._fail(error)
+            ) from None
+        self._map, self._first_needed = rounds, resume.segment
+
+    def delete_one(self, needed: Container[int]) -> bool:
+        """Delete one file that neither the log nor the `needed` checkpoints depend on; False if there is none.
+
+        Raises: OSError.
+        """
+        if self._oldest >= self._first_needed:
+            return self.checkpoints.delete_one(needed)
+        remove(self._storage, f"{self._directory}/{segment_name(self._oldest)}")
+        self._oldest += 1
+        return True
 
     def close(self) -> None:
         """Give everything back, the lock last."""
@@ -223,35 +310,58 @@ class Journal:
         self._state.close()
         self._storage.close(self._lock)
 
-    def _read_segment(self, segment: int, offset: int, first: int, max_bytes: int, rounds: list[Round]) -> bool:
-        """Add live rounds of one segment to `rounds`; whether the next segment is wanted too."""
+    def _frames(self, wanted: int) -> Generator[tuple[int, Frame, int]]:
+        """The frames with the live rounds from `wanted` on, each with its segment and its last live round; ends at damage."""
         storage = self._storage
-        current = segment == self._segment
-        handle = self._handle if current else storage.open(f"{self._directory}/{segment_name(segment)}")
-        taken = sum(len(round_.encoded) for round_ in rounds)
-        try:
-            size = self._end if current else storage.info(handle).size
-            for frame in FrameReader(storage, handle, size, self._seed).frames(offset):
-                wanted = first + len(rounds)
-                live_to = min(frame.after + frame.held, self._map.live_to(frame.number))
-                if not frame.after < wanted <= live_to:
-                    continue
-                for round_ in unpack_rounds(frame.payload, frame.held)[wanted - frame.after - 1 : live_to - frame.after]:
-                    taken += len(round_.encoded)
-                    if rounds and taken > max_bytes:
-                        return False
-                    rounds.append(round_)
-            return first + len(rounds) <= self._map.last
-        finally:
-            if not current:
-                storage.close(handle)
+        rounds = self._map if self._map.has(wanted) else self.checkpoints.map_of(wanted)
+        if rounds is None:
+            return
+        first, offset = rounds.find(wanted)
+        for segment in range(first, self._segment + 1):
+            is_current = segment == self._segment
+            with (
+                nullcontext(self._handle)
+                if is_current
+                else opened(storage, f"{self._directory}/{segment_name(segment)}") as handle
+            ):
+                size = self._end if is_current else storage.info(handle).size
+                for frame in FrameReader(storage, handle, size, self._seed).frames(offset):
+                    live_to = min(frame.after + frame.held, rounds.live_to(frame.number), rounds.last)
+                    if frame.after < wanted <= live_to:
+                        yield segment, frame, live_to
+                        wanted = live_to + 1
+                    if wanted <= live_to or wanted > rounds.last:
+                        return
+            offset = SEGMENT_HEADER
 
-    def _recover(self, on_frame: OnFrame) -> None:
+    def _replay(self, scan: Scan, on_checkpoint: OnCheckpoint | None) -> End | None:
+        """Feed the newest checkpoint that can be used, and the frames behind it. None: the beginning of the log is lost."""
+        files = self.checkpoints
+        files.load(scan.can_resume)
+        if files.base is None and (files.listed(BASE) or (self._state.is_compacted and scan.segments[:1] > [1])):
+            if not files.files:
+                return None
+            files.rename(files.files[min(files.files)], BASE)
+        self._first_needed = self._resume_behind(files.base).segment
+        if not set(scan.segments).issuperset(range(self._first_needed, self._resume_behind(files.newest).segment)):
+            files.forget_all_but_base()
+        newest = files.newest
+        if newest is None:
+            return scan.replay()
+        if on_checkpoint is not None:
+            on_checkpoint(newest.checkpoint, files.sessions(newest), None if files.base is None else files.base.round)
+        scan.term = newest.round.term
+        return scan.replay(newest.round.index, self._resume_behind(newest))
+
+    def _resume_behind(self, file: CheckpointFile | None) -> Resume:
+        return (file and self.checkpoints.resume(file.round.index)) or BEGINNING
+
+    def _recover(self, on_frame: OnFrame, on_checkpoint: OnCheckpoint | None) -> None:
         storage = self._storage
         promised = self._open_promised()
         scan = Scan(storage, self._directory, self._owner, promised, on_frame)
-        end = scan.replay()
-        tail = scan.verdict(end)
+        end = self._replay(scan, on_checkpoint)
+        end, tail = (NOTHING, Tail.ROT) if end is None else (end, scan.verdict(end))
         if scan.term > self.state.term:
             raise JournalError(
                 f"{self._data_dir}/state says term {self.state.term}, but the journal holds a round of term {scan.term}: the"
@@ -261,6 +371,8 @@ class Journal:
             self._state.save(HardState(self.state.term, self.state.voted_for, True))
         if tail is not Tail.CLEAN:
             scan.cut(end)
+        self.checkpoints.tidy()
+        self._oldest = min(scan.segments, default=1)
         self._map = scan.map
         self._number = end.number
         self.synced_hint = scan.synced
@@ -329,6 +441,13 @@ class Journal:
             if handle >= 0:
                 self._storage.close(handle)
         self._handle = self._promised = -1
+
+    @contextmanager
+    def _failing(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise self._fail(error) from None
 
     def _fail(self, error: OSError | NodeError) -> NodeError:
         """What to say of an error, now and whenever the journal is asked again."""

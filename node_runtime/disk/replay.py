@@ -13,8 +13,8 @@ from enum import Enum
 from typing import NamedTuple
 
 from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, first_frame
-from node_runtime.disk.index import RoundMap
-from node_runtime.disk.storage import Storage, create_durably, write_all, write_zeros
+from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.storage import Storage, create_durably, opened, write_all, write_zeros
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.protocol.codec import unpack_rounds
 from node_runtime.protocol.messages import Round
@@ -41,6 +41,10 @@ class End(NamedTuple):
     segment: int
     offset: int
     first_unsure: int  # offset in `segment` from which frames are not known to be synced
+
+
+BEGINNING = Resume(1, SEGMENT_HEADER, 1)
+NOTHING = End(0, 0, 0, 0)
 
 
 def segment_name(number: int) -> str:
@@ -83,25 +87,38 @@ class Scan:
         """The path of a segment."""
         return f"{self._directory}/{segment_name(number)}"
 
-    def replay(self) -> End:
-        """Feed every sound frame.
+    def replay(self, floor: int = 0, resume: Resume = BEGINNING) -> End:
+        """Feed every sound frame from `resume` on, without the rounds up to `floor`, which a checkpoint stands for.
 
         Raises: JournalError for a gap in sound frames (rule 22) or a foreign segment (rule 27); OSError.
         """
-        end = End(0, 0, 0, 0)
-        for wanted, number in enumerate(self.segments, 1):
-            if number != wanted or self._first(number) != self._number + 1:
+        end, offset = NOTHING, resume.offset
+        self.map, self._number = RoundMap(floor), resume.frame - 1
+        for wanted, number in enumerate([number for number in self.segments if number >= resume.segment], resume.segment):
+            if number != wanted or (offset == SEGMENT_HEADER and self._first(number) != self._number + 1):
                 break
-            handle = self._storage.open(self.path(number))
-            try:
-                end = self._replay_segment(number, handle)
-            finally:
-                self._storage.close(handle)
+            with opened(self._storage, self.path(number)) as handle:
+                end, offset = self._replay_segment(number, handle, offset), SEGMENT_HEADER
         return end
 
-    def _replay_segment(self, number: int, handle: int) -> End:
+    def can_resume(self, resume: Resume, round_: Round | None) -> bool:
+        """Whether the segment of `resume` is there, and if a round is given, whether the frame there holds it.
+
+        Raises: JournalError for a foreign segment (rule 27); OSError.
+        """
+
+        def holds_round(reader: FrameReader) -> bool:
+            frame = reader.frame_at(resume.offset)
+            return round_ is None or (frame is not None and frame.number == resume.frame and round_.encoded in frame.payload)
+
+        return (
+            resume.segment in self.segments
+            and self._first(resume.segment) is not None
+            and self._look(resume.segment, holds_round)
+        )
+
+    def _replay_segment(self, number: int, handle: int, offset: int) -> End:
         reader = FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed)
-        offset = SEGMENT_HEADER
         self._unsure = None
         for frame in reader.frames(offset):
             if frame.number != self._number + 1:
@@ -123,9 +140,11 @@ class Scan:
             raise JournalError(
                 f"{where} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
             ) from error
-        if frame.after < self.map.last:
-            self.map.cut(frame.number, frame.after)
-        self._on_frame(frame.after, rounds, frame.decided)
+        after = max(frame.after, self.map.floor)
+        rounds = rounds[after - frame.after :]
+        if after < self.map.last:
+            self.map.cut(frame.number, after)
+        self._on_frame(after, rounds, frame.decided)
         if rounds:
             self.map.add(rounds[0].index, rounds[-1].index, segment, frame.start, frame.end - frame.start)
             self.term = rounds[-1].term
@@ -136,11 +155,8 @@ class Scan:
 
     def _first(self, number: int) -> int | None:
         """The number of a segment's first frame, None where its header is damaged."""
-        handle = self._storage.open(self.path(number))
-        try:
+        with opened(self._storage, self.path(number)) as handle:
             header = self._storage.pread(handle, SEGMENT_HEADER, 0)
-        finally:
-            self._storage.close(handle)
         return first_frame(header, self.path(number), self._owner, number)
 
     def verdict(self, end: End) -> Tail:
@@ -169,11 +185,8 @@ class Scan:
         return False
 
     def _look(self, number: int, question: Callable[[FrameReader], bool]) -> bool:
-        handle = self._storage.open(self.path(number))
-        try:
+        with opened(self._storage, self.path(number)) as handle:
             return question(FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed))
-        finally:
-            self._storage.close(handle)
 
     def cut(self, end: End) -> None:
         """Keep what stands behind `end` in `.broken` files and take it out of the journal; safe to repeat after a crash.
@@ -189,8 +202,7 @@ class Scan:
 
     def _cut_within(self, end: End) -> None:
         storage = self._storage
-        handle = storage.open(self.path(end.segment))
-        try:
+        with opened(storage, self.path(end.segment)) as handle:
             size = storage.info(handle).size
             used = FrameReader(storage, handle, size, self._owner.seed).last_used(end.offset)
             if used > end.offset:
@@ -204,8 +216,6 @@ class Scan:
                     storage.close(copy)
             write_zeros(storage, handle, end.offset, used)
             storage.fdatasync(handle)
-        finally:
-            storage.close(handle)
 
     def _broken_name(self, name: str) -> str:
         """A free name for the remains of `name`."""

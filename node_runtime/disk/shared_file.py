@@ -6,18 +6,22 @@ nothing is written where it would leave a hole (rule 41). Only a node's own copy
 
 from __future__ import annotations
 
+import hashlib
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from typing import NamedTuple
 
-from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, write_all
+from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, opened, write_all
 from node_runtime.errors import DiskError, FileDiskError, NewerFormatError, SharedFileError
+from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 
 OUTPUT_NAME = "output.txt"
 MARK_DIR = ".votesync"
 REPLACED = b"replaced\n"  # what `votesync replace` writes into the mark of a lost journal
 _STEP = 64
 _READ = 1024 * 1024
+CHECKED_AT_START = 256 * 1024 * 1024  # bytes before the newest checkpoint; all of them could take hours
 _UNKNOWN = (-1, -1)
 
 
@@ -134,6 +138,17 @@ class SharedFile:
             raise self._fail(error) from error
         return None
 
+    def write_durably(self, start: int, data: bytes) -> bool:
+        """Write and fsync, on a descriptor of its own, for `sync` may be at work; False if the file is too short.
+
+        Raises: FileDiskError.
+        """
+        with closing(SharedFile(self._storage, self._directory)) as twin:
+            if twin.write(start, data) is not None:
+                return False
+            twin.sync()
+        return True
+
     def repair(self, start: int, chunks: Iterable[bytes], *, rewrite: bool = False) -> Repair:
         """Compare the file from `start` with the bytes that belong there and write those that differ (rules 40, 44).
 
@@ -246,13 +261,30 @@ class PrefixCheck:
         self._file = file
         self.size = file.size()
         self.mismatch_at: int | None = None
+        self.wrong: list[Stretch] = []  # before the checkpoint
         self._buffer = b""
         self._from = 0
 
     @property
     def good_until(self) -> int:
         """Up to where the file has the bytes that were fed."""
+        if self.wrong:
+            return self.wrong[0].start
         return self.size if self.mismatch_at is None else self.mismatch_at
+
+    def begin(self, checkpoint: Checkpoint) -> None:
+        """Rounds will be fed from here on: compare the newest of the bytes before them with their hashes.
+
+        Raises: DiskError.
+        """
+        for stretch in checkpoint.stretches(min(self.size, checkpoint.round.end) - CHECKED_AT_START):
+            if stretch.start >= self.size:
+                break
+            content = hashlib.sha256()
+            for offset in range(stretch.start, stretch.end, _READ):
+                content.update(self._file.read(offset, min(_READ, stretch.end - offset)))
+            if content.digest() != stretch.sha256:
+                self.wrong.append(stretch)
 
     def feed(self, offset: int, data: bytes) -> None:
         """These bytes belong at `offset`, in place of all that was fed at or behind it.
@@ -314,8 +346,5 @@ def claim(
 
 
 def _content(storage: Storage, path: str) -> bytes:
-    handle = storage.open(path)
-    try:
+    with opened(storage, path) as handle:
         return storage.pread(handle, _STEP, 0)
-    finally:
-        storage.close(handle)

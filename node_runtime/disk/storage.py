@@ -168,6 +168,16 @@ def disk_errors(path: str) -> Iterator[None]:
         raise disk_error(path, error) from error
 
 
+@contextmanager
+def opened(storage: Storage, path: str, *, create: bool = False) -> Iterator[int]:
+    """The handle of a file, for the time of the block."""
+    handle = storage.open(path, create=create)
+    try:
+        yield handle
+    finally:
+        storage.close(handle)
+
+
 def disk_error(path: str, error: OSError, kind: type[DiskError] = DiskError) -> DiskError:
     """The error of the disk, and a hint at the solution."""
     if error.errno in platform.FULL:
@@ -222,6 +232,15 @@ def write_zeros(storage: Storage, handle: int, start: int, end: int) -> None:
     """
     for offset in range(start, end, _CHUNK):
         write_all(storage, handle, bytes(min(_CHUNK, end - offset)), offset)
+
+
+def remove(storage: Storage, path: str) -> None:
+    """Delete a file, if it is there.
+
+    Raises: OSError.
+    """
+    if storage.info_at(path) is not None:
+        storage.unlink(path)
 
 
 def make_dir(storage: Storage, path: str) -> None:

@@ -17,6 +17,7 @@ from node_runtime.protocol.messages import MAX_NODES, HardState
 STATE_NAME = "state"
 SLOT_BYTES = 4096  # a sector of its own for each slot on every disk in use
 STATE_VERSION = 2
+COMPACTED_VERSION = 3  # the same bytes; older nodes would take a journal without its first segments for a damaged one
 
 _MAGIC = b"VSST"
 # magic, version, node, tag, identity, sequence, term, vote (-1: none), recovering, members (a bit each)
@@ -31,6 +32,7 @@ class _Slot(NamedTuple):
     identity: bytes
     state: HardState
     members: frozenset[int] | None  # None in version 1, which had none
+    is_compacted: bool = False
 
 
 class StateFile:
@@ -52,6 +54,7 @@ class StateFile:
         self.identity = slot.identity
         self.state = slot.state
         self.members = slot.members or frozenset()
+        self.is_compacted = slot.is_compacted
 
     @classmethod
     def create(cls, storage: Storage, data_dir: str, tag: bytes, node: int, members: frozenset[int]) -> StateFile:
@@ -104,7 +107,7 @@ class StateFile:
         """
         assert state.term >= self.state.term, f"the term would fall from {self.state.term} to {state.term} (rule 5)"
         self._sequence += 1
-        slot = _encode(_Slot(self._sequence, self.identity, state, self.members), self._tag, self._node)
+        slot = _encode(_Slot(self._sequence, self.identity, state, self.members, self.is_compacted), self._tag, self._node)
         with disk_errors(self._path):
             for place in (0, SLOT_BYTES):
                 write_all(self._storage, self._handle, slot, place)
@@ -141,6 +144,15 @@ class StateFile:
         self.members -= {self._node}
         self.save(self.state)
 
+    def note_compaction(self) -> None:
+        """Keep older versions of votesync from opening this journal, before it loses its first rounds (rule 96).
+
+        Raises: DiskError.
+        """
+        if not self.is_compacted:
+            self.is_compacted = True
+            self.save(self.state)
+
     def close(self) -> None:
         """Give the handle back."""
         self._storage.close(self._handle)
@@ -149,8 +161,9 @@ class StateFile:
 def _encode(slot: _Slot, tag: bytes, node: int) -> bytes:
     vote = -1 if slot.state.voted_for is None else slot.state.voted_for
     members = sum([1 << member for member in slot.members or ()])
+    version = COMPACTED_VERSION if slot.is_compacted else STATE_VERSION
     head = _SLOT.pack(
-        _MAGIC, STATE_VERSION, node, tag, slot.identity, slot.sequence, slot.state.term, vote, slot.state.recovering, members
+        _MAGIC, version, node, tag, slot.identity, slot.sequence, slot.state.term, vote, slot.state.recovering, members
     )
     return (head + _CRC.pack(zlib.crc32(head))).ljust(SLOT_BYTES, b"\0")
 
@@ -162,34 +175,36 @@ def _decode(half: bytes, path: str, tag: bytes, node: int) -> _Slot | None:
     """
     if len(half) < _SLOT.size + _CRC.size:
         return None
-    check_version(path, half, _MAGIC, STATE_VERSION, _SLOT.size)
+    check_version(path, half, _MAGIC, (STATE_VERSION, COMPACTED_VERSION), _SLOT.size)
     form = _SLOT_1 if int.from_bytes(half[VERSION], "little") == 1 else _SLOT
     head = half[: form.size]
     magic, version, of_node, of_tag, identity, sequence, term, vote, recovering, *more = form.unpack(head)
     if magic != _MAGIC or _CRC.unpack_from(half, form.size)[0] != zlib.crc32(head):
         return None
-    if version not in (1, STATE_VERSION):
+    if version not in (1, STATE_VERSION, COMPACTED_VERSION):
         return None
     check_owner(path, (of_tag, of_node), (tag, node))
     members = frozenset(node for node in range(MAX_NODES) if more[0] >> node & 1) if more else None
-    return _Slot(sequence, identity, HardState(term, None if vote < 0 else vote, recovering), members)
+    return _Slot(
+        sequence, identity, HardState(term, None if vote < 0 else vote, recovering), members, version == COMPACTED_VERSION
+    )
 
 
 def _names(members: frozenset[int]) -> str:
     return ", ".join(map(str, sorted(members)))
 
 
-def check_version(path: str, data: bytes, magic: bytes, own: int, size: int) -> None:
+def check_version(path: str, data: bytes, magic: bytes, own: tuple[int, ...], size: int) -> None:
     """Look at a version before the checksum, whose place may be another one in later versions.
 
-    `size` is where the checksum is in the `own` one: if it is right with that, only the number is damaged.
+    `size` is where the checksum is in the `own` ones: if it is right with one of them, only the number is damaged.
 
     Raises: NewerFormatError.
     """
-    if not data.startswith(magic) or int.from_bytes(data[VERSION], "little") <= own:
+    if not data.startswith(magic) or int.from_bytes(data[VERSION], "little") <= max(own):
         return
-    as_own = data[: VERSION.start] + own.to_bytes(2, "little") + data[VERSION.stop : size]
-    if _CRC.unpack_from(data, size)[0] != zlib.crc32(as_own):
+    as_own = [data[: VERSION.start] + version.to_bytes(2, "little") + data[VERSION.stop : size] for version in own]
+    if _CRC.unpack_from(data, size)[0] not in map(zlib.crc32, as_own):
         raise NewerFormatError(path)
 
 

@@ -65,6 +65,11 @@ class PeerLink:
         """Whether both connections are up."""
         return self._connections is not None
 
+    @property
+    def level(self) -> int:
+        """The highest level of the log that the peer can follow; 0 while the link is down."""
+        return 0 if self._connections is None else self._connections[0].level
+
     def put(self, data: bytes, *, bulk: bool) -> None:
         """Queue a frame."""
         if self.is_early:
@@ -230,6 +235,7 @@ class Outbound(asyncio.Protocol):
     def __init__(self, link: PeerLink, *, bulk: bool) -> None:
         self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.journal = ANY_JOURNAL  # of the node that answered
+        self.level = 0
         self._is_paused = False  # the kernel takes no more
         self._link = link
         self._bulk = bulk
@@ -342,7 +348,7 @@ class Outbound(asyncio.Protocol):
             if answer.node != self._link.peer:
                 raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
             self.check()
-            self.journal = answer.journal
+            self.journal, self.level = answer.journal, answer.level
         except PeerProtocolError as error:
             self.refuse(str(error))
             return

@@ -109,6 +109,10 @@ class Transport:
             connection.flush()
         self.dirty.clear()
 
+    def level_of(self, peer: NodeId) -> int:
+        """The highest level of the log that a peer can follow, as its welcome said."""
+        return self._links[peer].level
+
     def links(self) -> dict[NodeId, LinkState]:
         """The state of the link to each peer."""
         claims, received = self._port.claims(), self._port.received

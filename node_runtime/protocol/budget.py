@@ -23,6 +23,7 @@ SEARCHED = 4 * MIB  # old messages that clients repeat, while the log is searche
 INDEX = 8 * MIB  # what these searches have learned
 UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file
 KEPT = 4 * MIB  # the newest rounds of those that are
+CHECKPOINTS = 24 * MIB  # a stretch of the file that is being fetched, and the sessions that the next checkpoint adds
 LINK = 4 * MIB  # frames that wait on a connection to a peer; there are two
 INBOUND = 2 * MIB  # a frame that a peer is sending, and what it holds
 
@@ -34,7 +35,7 @@ def share(nodes: int) -> int:
 
 def needed(nodes: int, clients: int) -> int:
     """What a node of a cluster of this size needs at most, without the table of sessions (24 bytes each)."""
-    queues = INBOXES + REPLIES + GATHERED + SEARCHED + INDEX + UNWRITTEN + KEPT
+    queues = INBOXES + REPLIES + GATHERED + SEARCHED + INDEX + UNWRITTEN + KEPT + CHECKPOINTS
     return PROCESS + clients * CONNECTION + queues + (2 * LINK + INBOUND) * (nodes - 1)
 
 

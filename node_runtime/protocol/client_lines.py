@@ -163,6 +163,8 @@ def ack_line(session: str, row: Row, first: int | None = None, *, again: bool = 
     seq, index, offset = row
     since = "" if first is None else f',"first":{first}'
     more = ',"duplicate":true' if again else ""
+    if index is None:  # its round is no longer in the journal
+        return f'{{"ok":true,"session":"{session}","seq":{seq}{since},"round":null,"offset":null{more}}}\n'
     return f'{{"ok":true,"session":"{session}","seq":{seq}{since},"round":{index},"offset":{offset}{more}}}\n'
 
 

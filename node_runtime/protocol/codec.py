@@ -24,11 +24,14 @@ from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     DIGEST_SIZE,
     KEY_SIZE,
+    LEVEL,
     MAX_NODES,
     MAX_SEQ,
     MAX_TIME,
     Ballot,
+    Compacted,
     Digest,
+    Fetch,
     Forward,
     Grant,
     Invite,
@@ -37,6 +40,7 @@ from node_runtime.protocol.messages import (
     Message,
     No,
     PeerMessage,
+    Piece,
     Policy,
     ReadReply,
     ReadRequest,
@@ -71,7 +75,9 @@ _KIND_AT = 3
 HELLO, WELCOME, REFUSAL = 0, 1, 2
 _OPENING = 0
 _RANGE = struct.Struct("<BB")
-_WELCOME = struct.Struct("<B16s")  # the newest version, and the journal of the node that answers
+_WELCOME = struct.Struct(
+    "<B16sB"
+)  # of the node that answers: its newest version, its journal, the highest level that it can follow
 MAX_REASON = 400  # bytes of the sentence in a refusal
 _U32 = struct.Struct("<I")
 _NOTHING = struct.Struct("")
@@ -89,11 +95,15 @@ _REFUSED = struct.Struct("<QQII?")
 _READ_REQUEST = struct.Struct("<QQ")
 _READ_REPLY = struct.Struct("<QQQ16s")
 _TERM = struct.Struct("<Q")
+_COMPACTED = struct.Struct("<QQ16s")
+_TRANSFER = struct.Struct("<QQQQ")  # term, checkpoint, offset, and a size
+_FURTHEST = 1 << 53  # offset that may be asked for
 _JOINS = struct.Struct("<Q16s")
 _MEMBER = struct.Struct("<B?16sB")  # seat, whether it votes, journal, length of the address
 _ADDED = {1: 1, 2: 16, 4: 16}  # bytes that messages of these types have gained since the early version, all at the end
 _EARLY_KINDS = 9  # types below this are as old as that
 _LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the members names a kind of round (docs/decisions/0011)
+_LEVEL = bytes((254, LEVEL))  # in front of the members and of an expelled key: the log has this level from here on
 _EXPELLED = b"\xff"  # in front of the members, where a seat would be: an expelled key follows
 
 
@@ -122,17 +132,17 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
     )  # fmt: skip
 
 
-def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"") -> Round:
+def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
     """The round behind `last` that changes who the members are: no messages, and the whole new list in place of blocks.
 
     In front of the list is the key of a node that leaves, if it is to open nothing any more.
     """
     index, offset, none = last.index + 1, last.end, array("I")
     encoded = _ROUND.pack(index, term, last.digest, last.policy, offset, 0, 0, 0)
-    encoded += (_EXPELLED + expelled if expelled else b"") + _encode_members(members)
+    encoded += (_LEVEL if level else b"") + (_EXPELLED + expelled if expelled else b"") + _encode_members(members)
     return Round(
         index, term, last.digest, last.policy, offset, 0, offset, 0, (), array("q"), array("H"), none, none, len(encoded),
-        encoded, digest_of(encoded), members, expelled,
+        encoded, digest_of(encoded), members, expelled, level,
     )  # fmt: skip
 
 
@@ -181,13 +191,9 @@ def decode_round(encoded: bytes) -> Round:
     times, nodes, session_of, lengths = reader.columns("qHII", count)
     body = reader.at
     members: tuple[Member, ...] = ()
-    expelled = b""
+    expelled, level = b"", 0
     if not count and body < len(encoded):
-        if encoded.startswith(_EXPELLED, body):
-            expelled, body = encoded[body + 1 : body + 1 + KEY_SIZE], body + 1 + KEY_SIZE
-        if encoded[body : body + 1] >= _LATER:
-            raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
-        members, body = _decode_members(encoded[body:]), len(encoded)
+        (members, expelled, level), body = _decode_change(index, encoded[body:]), len(encoded)
     written = len(encoded) - body
     tally = Counter(session_of)
     impossible = [name for name, first, length in sessions if not 0 < first <= first + length - 1 <= MAX_SEQ]
@@ -203,8 +209,20 @@ def decode_round(encoded: bytes) -> Round:
         raise PeerProtocolError(f"round {index} contradicts itself")
     return Round(
         index, term, parent, _POLICIES[policy], offset, size, offset + size, count, sessions, times, nodes, session_of,
-        lengths, body, encoded, digest_of(encoded), members, expelled,
+        lengths, body, encoded, digest_of(encoded), members, expelled, level,
     )  # fmt: skip
+
+
+def _decode_change(index: int, data: bytes) -> tuple[tuple[Member, ...], bytes, int]:
+    """Members, expelled key and level of a round without messages."""
+    level, expelled = 0, b""
+    if data.startswith(_LEVEL):
+        level, data = LEVEL, data[len(_LEVEL) :]
+    if data.startswith(_EXPELLED):
+        expelled, data = data[1 : 1 + KEY_SIZE], data[1 + KEY_SIZE :]
+    if data[:1] >= _LATER:
+        raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
+    return _decode_members(data), expelled, level
 
 
 def digest_of(encoded: bytes) -> Digest:
@@ -267,13 +285,14 @@ class Greeting(NamedTuple):
     node: int
     journal: bytes = ANY_JOURNAL
     problem: str = ""
+    level: int = 0
 
 
 def encode_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
     """The answer to a hello: a welcome that says whose journal answers, or a refusal that says why."""
     if problem:
         return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _OPENING)
-    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal), _OPENING)
+    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _OPENING)
 
 
 def read_answer(data: bytes, tag: bytes) -> Greeting | None:
@@ -297,7 +316,8 @@ def read_answer(data: bytes, tag: bytes) -> Greeting | None:
         return Greeting(sender, problem=payload.decode(errors="replace"))
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
-    return Greeting(sender, _WELCOME.unpack_from(payload)[1] if length >= _WELCOME.size else ANY_JOURNAL)
+    _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions say less
+    return Greeting(sender, journal, level=level)
 
 
 def read_header(data: bytes | bytearray, at: int, tag: bytes) -> tuple[int, int, int]:
@@ -487,6 +507,18 @@ def _decode_invite(payload: memoryview) -> Invite:
     return Invite(term, _decode_members(bytes(payload[_TERM.size :])))
 
 
+def _decode_fetch(payload: memoryview) -> Fetch:
+    fetch = Fetch(*_TRANSFER.unpack(payload))
+    if fetch.offset > _FURTHEST:
+        raise PeerProtocolError("an offset is out of bounds")
+    return fetch
+
+
+def _decode_piece(payload: memoryview) -> Piece:
+    term, checkpoint, offset, total = _TRANSFER.unpack_from(payload)
+    return Piece(term, checkpoint, offset, total, bytes(payload[_TRANSFER.size :]))
+
+
 _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     VoteRequest: (1, lambda m: _VOTE_REQUEST.pack(m.term, m.last_term, m.last_index, m.pre, m.handover)),
     VoteReply: (2, lambda m: _VOTE_REPLY.pack(m.term, m.asked, m.pre, m.granted, m.journal)),
@@ -501,6 +533,9 @@ _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     Invite: (11, lambda m: _TERM.pack(m.term) + _encode_members(m.members)),
     Joins: (12, lambda m: _JOINS.pack(m.term, m.journal)),
     TakeOver: (13, lambda m: _TERM.pack(m.term)),
+    Compacted: (14, lambda m: _COMPACTED.pack(m.term, m.round, m.digest)),
+    Fetch: (15, lambda m: _TRANSFER.pack(m.term, m.checkpoint, m.offset, m.size)),
+    Piece: (16, lambda m: _TRANSFER.pack(m.term, m.checkpoint, m.offset, m.total) + m.data),
 }
 _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     1: lambda payload: VoteRequest(*_VOTE_REQUEST.unpack(payload)),
@@ -516,4 +551,7 @@ _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     11: _decode_invite,
     12: lambda payload: Joins(*_JOINS.unpack(payload)),
     13: lambda payload: TakeOver(*_TERM.unpack(payload)),
+    14: lambda payload: Compacted(*_COMPACTED.unpack(payload)),
+    15: _decode_fetch,
+    16: _decode_piece,
 }

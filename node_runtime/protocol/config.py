@@ -73,7 +73,7 @@ class Tunables:
     writer_turns: int = _tunable(2, 0, 65_536)
     queue_messages: int = _tunable(8192, 16, 1_000_000)
     segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)
-    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 1 << 40)
+    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)
 
 
 TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}

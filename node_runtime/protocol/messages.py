@@ -23,6 +23,9 @@ DIGEST_SIZE = 16
 KEY_SIZE = 32  # of the SHA-256 that stands for a public key
 GENESIS: Digest = bytes(DIGEST_SIZE)
 
+LEVEL = 1  # the highest level of the log that this version can follow; at 1, journals may be compacted (docs/decisions/0011)
+THE_FILE = 0  # in place of the round of a checkpoint
+
 MAX_NODES = 64
 MAX_MESSAGE = 16 * 1024
 MAX_SESSION = 64
@@ -30,7 +33,7 @@ MAX_SEQ = 2**53
 MAX_TIME = 2**53
 
 Row = tuple[int, int | None, int | None]
-"""A message: seq, round, offset in the file; the last two are None as long as its fate is unknown."""
+"""A message: seq, round, offset in the file; the last two are None if they are unknown."""
 
 
 class Message(NamedTuple):
@@ -110,6 +113,7 @@ class Round:
     digest: Digest = GENESIS
     members: tuple[Member, ...] = ()
     expelled: bytes = b""
+    level: int = 0  # a round that lists the members may also raise the level of the log
 
     @property
     def blocks(self) -> bytes:
@@ -303,6 +307,36 @@ class TakeOver:
     term: int
 
 
+@value
+class Compacted:
+    """The leader's log begins behind this round: whoever lacks it has to fetch a checkpoint."""
+
+    term: int
+    round: int
+    digest: Digest
+
+
+@value
+class Fetch:
+    """Asks for `size` bytes of the checkpoint of a round, or of `THE_FILE`; with a size of 0, for the newest checkpoint."""
+
+    term: int
+    checkpoint: int
+    offset: int
+    size: int
+
+
+@value
+class Piece:
+    """The answer, with less `data` if the sender lacks it; `total` is the size of the whole checkpoint."""
+
+    term: int
+    checkpoint: int
+    offset: int
+    total: int
+    data: bytes = field(repr=False)
+
+
 PeerMessage = (
     VoteRequest
     | VoteReply
@@ -317,6 +351,9 @@ PeerMessage = (
     | Invite
     | Joins
     | TakeOver
+    | Compacted
+    | Fetch
+    | Piece
 )
 
 

@@ -37,6 +37,11 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "file_error": ("error", "retry_us"),  # the disk of the shared file refused a call
     "file_recovered": (),  # it works again
     "restored": ("last",),  # a node with a damaged journal has fetched it again
+    "checkpoint": ("last", "position", "digest"),  # this node has made the checkpoint of round `last`
+    "checkpoint_delayed": ("error",),  # there is no room for one
+    "compacted": ("last", "position"),  # it no longer keeps the rounds up to `last`
+    "installed": ("last", "position", "source"),  # it goes on from the checkpoint of another node
+    "level": ("level",),  # a leader proposed to raise the level of the log
     "no_quorum": ("waiting",),
     "refused": ("port", "reason", "count"),  # input from outside that was turned away
     "dropped": ("count", "last"),  # events of this node that are missing here: nobody read them, or the disk was full

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import Clock
-from node_runtime.daemon import open_node
 from node_runtime.disk.faulty import FailingStorage
 from node_runtime.disk.journal import HardState, Journal
 from node_runtime.disk.storage import OsStorage
@@ -20,6 +19,7 @@ from node_runtime.errors import DiskError, JournalError, JournalFull
 from node_runtime.node import Node
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Ballot, Round
+from node_runtime.startup import open_node
 from tests.component.disk_bench import SEGMENT, TAG, SimBench, make_rounds, open_journal
 from tests.component.peer_bench import free_addresses
 from tests.simulation.disk import SimDisk

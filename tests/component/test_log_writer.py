@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from node_runtime.clock import Clock
-from node_runtime.daemon import open_node
 from node_runtime.disk.storage import OsStorage
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
 from node_runtime.protocol import votelog
 from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.startup import open_node
 from tests.component.peer_bench import free_addresses
 from tests.waiting import eventually, run
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from node_runtime.core.consensus import Core
-from node_runtime.daemon import open_node
 from node_runtime.disk.shared_file import REPLACED
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
 from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.startup import open_node
 from tests.e2e.load.nodes import Nodes
 from tests.ports import free_ports
 

@@ -21,6 +21,7 @@ from node_runtime.net.native_protocol import NativeTalk
 from node_runtime.net.text_protocol import PREFIX, TextTalk
 from node_runtime.protocol import blocks as records
 from node_runtime.protocol import codec, votelog
+from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
 from tests.component.disk_bench import SimBench, fill, make_rounds, open_journal
@@ -170,6 +171,17 @@ def journal(data: bytes) -> None:
     opened.close()
 
 
+def checkpoint(data: bytes) -> None:
+    """Any bytes as the head of a checkpoint, and a sound head with some of its bytes changed."""
+    last = make_rounds(1, messages=4)[0]
+    bad = bytearray(encode_head(Checkpoint(last, (), b"").followed_by(last, [], bytes(32)), TAG))
+    for place, value in zip(data[::2], data[1::2], strict=False):
+        bad[place % len(bad)] = value
+    for head in (data, bytes(bad)):
+        with contextlib.suppress(PeerProtocolError):
+            assert encode_head(decode_head(head, TAG), TAG) == head
+
+
 def shared_file(data: bytes) -> None:
     """A file for verify: every byte is accounted for."""
     end, blocks = None, 0
@@ -236,7 +248,7 @@ def _pieces(data: bytes) -> list[bytes]:
 
 TARGETS: dict[str, Callable[[bytes], None]] = {
     target.__name__.strip("_"): target
-    for target in (frame, round_, native, text, record, journal, shared_file, evidence, admin, words)
+    for target in (frame, round_, native, text, record, journal, checkpoint, shared_file, evidence, admin, words)
 }
 SEEDS: dict[str, list[bytes]] = {
     "native": [b'{"op":"append","session":"c2","seq":1,"time":1,"message":"x"}\n', b'{"op":"hello","session":"c2"}\n'],

@@ -2,9 +2,22 @@
 
 from __future__ import annotations
 
-from tests.mutants import mutants_disk, mutants_log, mutants_members, mutants_net, mutants_turns, mutants_votes
+from tests.mutants import (
+    mutants_checkpoints,
+    mutants_disk,
+    mutants_log,
+    mutants_members,
+    mutants_net,
+    mutants_turns,
+    mutants_votes,
+)
 
 MUTANTS = (
-    *mutants_votes.MUTANTS, *mutants_log.MUTANTS, *mutants_turns.MUTANTS, *mutants_disk.MUTANTS, *mutants_net.MUTANTS,
+    *mutants_votes.MUTANTS,
+    *mutants_log.MUTANTS,
+    *mutants_turns.MUTANTS,
+    *mutants_disk.MUTANTS,
+    *mutants_net.MUTANTS,
     *mutants_members.MUTANTS,
-)  # fmt: skip
+    *mutants_checkpoints.MUTANTS,
+)

@@ -86,7 +86,7 @@ MUTANTS = (
     Mutant(
         "a recovering node keeps its term",
         "21",
-        "daemon.py",
+        "startup.py",
         "hard = HardState(hard.term + 1, None, True)",
         "hard = HardState(hard.term, None, True)",
         (DUTIES,),

@@ -33,8 +33,8 @@ MUTANTS = (
         "a grant's digest not compared",
         "39",
         "core/turns.py",
-        "if round_.digest != grant.digest:",
-        "if False:",
+        " or round_.digest != grant.digest:",
+        ":",
         (TURNS,),
     ),
     Mutant(
@@ -373,7 +373,7 @@ MUTANTS = (
     Mutant(
         "a node believes its copy when it starts",
         "73",
-        "daemon.py",
+        "startup.py",
         "copied = log.find_offset(prefix.good_until)",
         "copied = synced",
         (DUTIES,),

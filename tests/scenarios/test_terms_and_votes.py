@@ -55,7 +55,7 @@ def leader_of(peer: Peer) -> Peer:
 
 def test_rule_01_the_output_saves_before_it_sends() -> None:
     order = [field.name for field in fields(Output)]
-    assert order[:9] == ["contacts", "state", "early", "bulk", "rounds", "replies", "copies", "writes", "compare"]
+    assert order[:10] == ["contacts", "state", "early", "bulk", "install", "rounds", "replies", "copies", "writes", "compare"]
 
 
 def test_rule_01_a_vote_is_saved_before_it_is_sent() -> None:

@@ -10,7 +10,7 @@ from tests.simulation.clients import ENDLESS
 from tests.simulation.disk import SimDisk
 from tests.simulation.membership import change_members, is_calm, lose_a_disk_unnoticed
 from tests.simulation.node_disk import CALLS, STAGES, Doom, Freeze
-from tests.simulation.plan import MEMBERS, MILLI, SECOND
+from tests.simulation.plan import DEAD, MEMBERS, MILLI, SECOND, VANISH
 from tests.simulation.rot import flip_somewhere
 from tests.simulation.shapes import all_links, draw_cut
 
@@ -254,10 +254,17 @@ def _is_between_calls(world: World) -> bool:
     return any(node.frozen for node in world.nodes)
 
 
+def _can_be_repaired(world: World, node: SimNode) -> bool:
+    """Where journals are compacted, the copies are all there is: only one is harmed, and only where no disk gets lost."""
+    plan = world.plan
+    is_spare = node.id == 0 and plan.nodes > 1 and not plan.kinds & {MEMBERS, DEAD, VANISH}
+    return (plan.keep == "all" or is_spare) and not _is_between_calls(world)
+
+
 def _file_cut(world: World, node: SimNode) -> None:
     """Somebody deletes the tail of the file; or changes a byte of a copy, or appends to it."""
     file = world.file_of(node.id)
-    if file is not None and file.seen and not _is_between_calls(world):
+    if file is not None and file.seen and _can_be_repaired(world, node):
         world.cut_by_hand = True
         keep = world.rng.randrange(len(file.seen))
         harm = world.rng.choice(("cut", "change", "append")) if world.plan.copies else "cut"
@@ -276,7 +283,7 @@ def _file_cut(world: World, node: SimNode) -> None:
 def _file_gone(world: World, node: SimNode) -> None:
     """Somebody removes the file."""
     disk, path = world.place(node.id)
-    if path in disk.names and not _is_between_calls(world):
+    if path in disk.names and _can_be_repaired(world, node):
         world.cut_by_hand = True
         storage = disk.mount()
         disk.faults.clear()

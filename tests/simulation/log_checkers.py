@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Any
 
+from node_runtime.core.sessions import IdleSessions
 from node_runtime.protocol.messages import Ballot, NodeId, PeerMessage, Round, VoteReply, VoteRequest
 from tests.simulation.checkers import Checker, Violation
 
@@ -148,9 +150,42 @@ class RecoveringIsSilent(Checker):
             raise Violation(self, f"node {node.id} takes part in an election while it is recovering")
 
 
+class CheckpointsAreTrue(Checker):
+    """Rules 90 and 91: all nodes make the same bytes, of decided rounds only. Rule 93: what is forgotten is on the disk."""
+
+    def __init__(self) -> None:
+        self.contents: dict[int, bytes] = {}
+
+    def on_trace(self, world, node, event):
+        if event["event"] == "checkpoint":
+            file = node.journal.checkpoints.files[event["last"]]
+            content = node.disk.content(file.path)
+            if event["last"] not in self.contents:
+                self._compare(world.truth, file.checkpoint, IdleSessions([content[file.sessions.start : file.sessions.stop]]))
+            if self.contents.setdefault(event["last"], content) != content:
+                raise Violation(self, f"node {node.id} has made another checkpoint of round {event['last']}")
+        elif event["event"] in ("compacted", "installed") and not world.cut_by_hand:
+            end = event["position"]
+            if world.stored(0, end, node.id) != world.truth.file[:end]:
+                raise Violation(self, f"node {node.id} has neither round {event['last']} nor a durable copy of the file")
+
+    def _compare(self, truth, checkpoint, sessions):
+        index, stretch = checkpoint.round.index, checkpoint.stretch(checkpoint.stretch_count - 1)
+        marks = {session: [seq, placed.round] for (session, seq), placed in truth.placed.items() if placed.round <= index}
+        facts = {
+            "round": [checkpoint.round.digest] == [round_.digest for round_ in truth.rounds[index - 1 : index]],
+            "hash": stretch.sha256 == hashlib.sha256(truth.file[stretch.start : checkpoint.round.end]).digest(),
+            "members": [(each.index, each.members) for each in checkpoint.changes]
+            == [each for each in truth.lists if each[0] <= index],
+            "sessions": len(sessions) == len(marks) and all(list(sessions.row(name)) == mark for name, mark in marks.items()),
+        }
+        if not all(facts.values()):
+            raise Violation(self, f"the checkpoint of round {index} is not what was decided: {facts}")
+
+
 def log_checkers() -> list[Checker]:
     """One of each."""
     return [
         OneLeaderATerm(), OneVoteATerm(), LogMatching(), LeaderCompleteness(), MajorityHolds(), DurableStays(),
-        RecoveringIsSilent(),
+        RecoveringIsSilent(), CheckpointsAreTrue(),
     ]  # fmt: skip

@@ -45,10 +45,13 @@ def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
     """A member's disk vanishes, the mark of its journal too, and its node starts as if the cluster had never begun.
 
     All others know its journal, for else nobody could tell the new one from a first member that has come late (rule 84).
+    The only first member would be a majority by itself, and begin a new cluster (docs/RELIABILITY.md).
     """
     voters = world.truth.voters(world, len(world.truth.rounds))
     others = [world.nodes[seat] for seat in voters if seat != node.id]
     if node.id not in voters or len(others) < 2 or any(other.is_lost for other in world.nodes) or not is_calm(world):
+        return
+    if world.plan.nodes == 1 and node.id == 0:
         return
     lists = world.truth.lists or [(1, ())]  # without one, no message may be decided yet
     named = next((index for index, members in lists if not members or _names(members, node)), 0)

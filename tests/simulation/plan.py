@@ -47,6 +47,9 @@ class Plan:
     copies: bool = False  # each node has a copy of the file
     spares: int = 0  # nodes that are no members at first
     history: str = ""  # what happens before the faults, see `histories`
+    checkpoint_bytes: int = 16 * 1024 * 1024
+    keep: str = "all"
+    heartbeat_ms: float = 80.0  # elections begin after five to ten of them
 
     @classmethod
     def draw(cls, seed: int, *, copies: bool = False) -> Plan:
@@ -76,6 +79,8 @@ class Plan:
             crowd=rng.choice((0, 0, 0, 80)),
             writer_turns=rng.choice((0, 1, 2, NEVER)),
             copies=copies,
+            checkpoint_bytes=rng.choice((1024, 1024, 4096) if copies else (4096, 1 << 24, 1 << 24)),
+            keep=rng.choice(("all", "recent", "recent")) if copies else "all",
         )
         if copies and seed % 2 == 0:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {VANISH})  # one fault of a disk at a time

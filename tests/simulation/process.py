@@ -10,15 +10,15 @@ from node_runtime.core.consensus import Core
 from node_runtime.core.members import is_outside
 from node_runtime.core.state import CoreState
 from node_runtime.core.steps import Input, LinkBusy, LinkChanged, Output, Received, TurnDone
-from node_runtime.daemon import open_node
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import REPLACED, SharedFile
 from node_runtime.disk.storage import create_durably, make_dir
 from node_runtime.effects import Duties
-from node_runtime.errors import DiskError, FileDiskError
+from node_runtime.errors import DiskError, FileDiskError, JournalError
 from node_runtime.node import PAUSED_TICKS
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
-from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage, Policy, Round
+from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, NodeId, PeerMessage, Policy, Round
+from node_runtime.startup import open_node
 from tests.simulation.checkers import Violation
 from tests.simulation.disk import SimDisk
 from tests.simulation.node_disk import Doom, Freeze, Killed, NodeDisk
@@ -37,6 +37,7 @@ class WatchedDuties(Duties):
     def __init__(self, core: Core, journal: Journal, file: SharedFile, node: SimNode) -> None:
         super().__init__(core, journal, file, node)
         self._node = node
+        self._install, self.chores.install = self.chores.install, self._watched_install
 
     def obey(self, out: Output) -> list[Input]:
         """As the daemon does."""
@@ -45,6 +46,15 @@ class WatchedDuties(Duties):
             if isinstance(item, TurnDone) and not item.short:
                 self._node.world.tell.on_turn(self._node, item.write)
         return back
+
+    def _watched_install(self, index: int) -> None:
+        node = self._node
+        decided = node.decided_up_to(node.state.log.base)
+        if node.durable.get(index) != decided[index]:  # otherwise what follows must not be lost
+            node.durable = dict(node.durable.items() & decided.items())
+        self._install(index)
+        node.durable |= decided
+        node.note_durable([])
 
     def _persist(self, rounds: list[Round]) -> int:
         self._node.forget_durable(rounds[0].index)
@@ -75,6 +85,7 @@ class SimNode:
         self.doom: Doom | None = None
         self.pause_at: Freeze | None = None  # for the process that is started next
         self.starts = 0
+        self.level = LEVEL  # what it tells the others that it can follow
         self.lost: dict[int, bytes] = {}  # the rounds that it had on a disk that is gone
         self.is_lost = False  # its disk is gone, and no new one has taken its place as a member
         self.is_dead = False  # nobody will ever start it again
@@ -122,10 +133,12 @@ class SimNode:
         try:
             core, self.journal, self.file = open_node(config, self.storage, lambda: now, kept)  # a start takes no time
             log = core.state.log
-            durable: dict[int, bytes] = {}
+            durable = self.decided_up_to(log.base)
             while len(durable) < log.last.index:  # it may die at these reads
                 durable |= {round_.index: round_.digest for round_ in log.batch(len(durable) + 1, 1 << 20)}
-        except (DiskError, Killed):
+        except (DiskError, Killed, JournalError) as error:
+            if isinstance(error, JournalError) and not (self.rot and "cannot be read back" in str(error)):
+                raise
             self.storage.kill()
             self._boot_again()
             return
@@ -269,7 +282,7 @@ class SimNode:
 
     def link(self, peer: NodeId, up: bool) -> None:
         """A connection came up or went down."""
-        self.later(LinkChanged(peer, up))
+        self.later(LinkChanged(peer, up, self.world.nodes[peer].level))
 
     def link_busy(self, peer: NodeId, busy: bool) -> None:
         """A link takes no more bulk data for now, or takes it again."""
@@ -318,7 +331,7 @@ class SimNode:
 
     def _observe(self) -> None:
         state, tell = self.state, self.world.tell
-        for index in range(self._decided + 1, state.log.decided + 1):
+        for index in range(max(self._decided, state.log.base.index) + 1, state.log.decided + 1):
             tell.on_decided(self, state.log.round(index))
         self._decided = state.log.decided
         if state.in_file != self._written or state.upto.synced != self._synced:
@@ -363,6 +376,13 @@ class SimNode:
 
     # --- what is durable ---
 
+    def decided_up_to(self, base: Round) -> dict[int, bytes]:
+        """The digests of the rounds that the base of a log stands for."""
+        digests = {round_.index: round_.digest for round_ in self.world.truth.rounds[: base.index]}
+        if base.index and digests.get(base.index) != base.digest:
+            raise Violation("Truth", f"the log of node {self.id} begins with a round {base.index} that was never decided")
+        return digests
+
     def forget_durable(self, first: int) -> None:
         """The rounds from `first` on are being replaced: until that is done, any of the old ones may be gone."""
         while self.durable.pop(first, None) is not None:
@@ -385,13 +405,32 @@ class SimNode:
         plan = self.world.plan
         peers = {node: Address("127.0.0.1", 6000 + node) for node in range(plan.nodes)}
         tunables = Tunables(
-            round_window_ms=plan.round_window_ms, rounds_in_flight=plan.rounds_in_flight, round_messages=plan.round_messages,
-            segment_bytes=plan.segment_bytes, ack_timeout_ms=3000, turn_timeout_ms=plan.turn_timeout_ms,
+            round_window_ms=plan.round_window_ms,
+            rounds_in_flight=plan.rounds_in_flight,
+            round_messages=plan.round_messages,
+            segment_bytes=plan.segment_bytes,
+            ack_timeout_ms=3000,
+            turn_timeout_ms=plan.turn_timeout_ms,
             writer_turns=plan.writer_turns,
-        )  # fmt: skip
+            checkpoint_bytes=plan.checkpoint_bytes,
+            heartbeat_ms=plan.heartbeat_ms,
+            election_min_ms=5 * plan.heartbeat_ms,
+            election_max_ms=10 * plan.heartbeat_ms,
+        )
         shared_dir, marks_dir = ("/copy", self._marks_dir) if plan.copies else ("/shared", None)
         seed = plan.seed * 1_000_003 + self.id * 1009 + self.starts
         return NodeConfig(
-            self.id, "sim", Address("", 5000), Address("", 6000), peers, shared_dir, "/data", Policy[plan.writer.upper()],
-            seed=seed, tunables=tunables, has_copy=plan.copies, marks_dir=marks_dir,
-        )  # fmt: skip
+            self.id,
+            "sim",
+            Address("", 5000),
+            Address("", 6000),
+            peers,
+            shared_dir,
+            "/data",
+            Policy[plan.writer.upper()],
+            seed=seed,
+            tunables=tunables,
+            has_copy=plan.copies,
+            marks_dir=marks_dir,
+            keep=plan.keep,
+        )

@@ -30,6 +30,11 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
     if what == "promised" and PROMISED in disk.names and disk.content(PROMISED):
         disk.flip(PROMISED, rng.randrange(len(disk.content(PROMISED))), rng.randrange(8))
         return True
+    checkpoints = sorted(name for name in disk.names if name.endswith((".checkpoint", ".base", ".index")))
+    if checkpoints and rng.random() < 0.4:
+        name = rng.choice(checkpoints)
+        disk.flip(name, rng.randrange(len(disk.content(name))), rng.randrange(8))
+        return True
     spans = [(name, low, high) for name in segments for low, high in _frames(node, name)]
     if world.plan.kinds & {"power", "crash"}:
         spans = spans[:-1]

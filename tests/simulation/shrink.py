@@ -67,7 +67,7 @@ def explain(result: Result, seconds: float) -> list[str]:
     """What a maintainer needs: what broke, the command that replays it, and the same for a smaller plan."""
     lines = [
         f"seed {result.plan.seed}: {result.text}",
-        f"  replay: make sim SEED={result.plan.seed}   (trace hash {result.trace_hash})",
+        f"  replay: make sim SEED={result.plan.seed}{' COPIES=1' * result.plan.copies}   (trace hash {result.trace_hash})",
         f"  plan:   python -m tests.simulation --plan '{result.plan.to_json()}'",
     ]
     small = shrink(result, seconds) if seconds else result

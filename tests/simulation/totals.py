@@ -49,6 +49,8 @@ class Totals:
             f" {self.refused:,} refusals, {self.reads:,} reads of the file",
             f"{happened['leader']:,} leader changes, {happened['voted']:,} votes for others, {happened['timeout']:,} stalled"
             f" turns, {happened['repair']:,} repairs of the file, {happened['no_quorum']:,} times without a quorum",
+            f"{happened['checkpoint']:,} checkpoints, {happened['compacted']:,} compactions,"
+            f" {happened['installed']:,} transfers",
             f"faults: {_counts(self.faults)}",
             f"partitions: {_counts(self.shapes)}",
             f"deaths in a disk call: {_counts(self.deaths)}",

@@ -29,6 +29,7 @@ from tests.simulation.totals import Totals
 from tests.simulation.truth import Truth
 
 KEPT_LINES = 400
+COUNTED = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", "installed"
 
 
 class World:
@@ -154,7 +155,7 @@ class World:
         self._hash.update(line.encode())
         self.lines.append(line)
         kind = event["event"]
-        if kind in ("leader", "timeout", "voted", "no_quorum") or (kind == "repair" and event["changed"]):
+        if kind in COUNTED or (kind == "repair" and event["changed"]):
             self.totals.happened[kind] += 1
 
     @property

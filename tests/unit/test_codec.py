@@ -17,6 +17,8 @@ from node_runtime.protocol.messages import (
     MAX_SEQ,
     MAX_TIME,
     Ballot,
+    Compacted,
+    Fetch,
     Forward,
     Grant,
     Invite,
@@ -25,6 +27,7 @@ from node_runtime.protocol.messages import (
     Message,
     No,
     PeerMessage,
+    Piece,
     Policy,
     ReadReply,
     ReadRequest,
@@ -59,6 +62,9 @@ FIXED = {
     "Invite": "fb75b704",
     "Joins": "71559038",
     "TakeOver": "2a3f0cc3",
+    "Compacted": "dcc66a46",
+    "Fetch": "40402405",
+    "Piece": "d984b79e",
 }
 
 
@@ -171,13 +177,18 @@ def test_the_form_of_what_opens_a_connection_never_changes() -> None:
 def test_an_answer_is_read_once_it_is_complete(problem: str) -> None:
     answer = codec.encode_answer(TAG, 3, problem)
     assert all(codec.read_answer(answer[:length], TAG) is None for length in range(len(answer)))
-    assert codec.read_answer(answer, TAG) == (3, ANY_JOURNAL, problem.encode()[: codec.MAX_REASON].decode())
+    assert codec.read_answer(answer, TAG) == (
+        3,
+        ANY_JOURNAL,
+        problem.encode()[: codec.MAX_REASON].decode(),
+        0 if problem else 1,
+    )
 
 
 def test_a_welcome_says_whose_journal_answers() -> None:
     welcome = codec.encode_answer(TAG, 3, journal=b"j" * 16)
-    assert codec.read_answer(welcome, TAG) == (3, b"j" * 16, "")
-    assert codec.read_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, ""), "an older one"
+    assert codec.read_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
+    assert codec.read_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), "an older one"
     with pytest.raises(PeerProtocolError, match="another cluster"):
         codec.read_answer(welcome, b"somebody")
 
@@ -217,6 +228,9 @@ def test_the_encoding_of_each_kind_is_fixed() -> None:
             Invite(1, (Member(0, GENESIS, True, "a:1"), Member(3, GENESIS, False))),
             Joins(1, GENESIS),
             TakeOver(1),
+            Compacted(1, 2, b"d" * 16),
+            Fetch(1, 2, 3, 4),
+            Piece(1, 2, 3, 4, b"data"),
         )
     }
     assert {name: codec.digest_of(frame).hex()[:8] for name, frame in frames.items()} == FIXED

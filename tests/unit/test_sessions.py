@@ -122,3 +122,17 @@ def test_rule_65_the_marks_of_busy_sessions_are_bounded_together() -> None:
     assert marks <= 4096 + 64
     assert [table.round_of("s5", seq) for seq in (300, 299, 298)] == [300, 299, 298], "the newest are exact"
     assert all(seq <= table.round_of("s5", seq) <= seq + 1 + (300 - seq) // 2 for seq in range(1, 301)), "the others nearly"
+
+
+def test_rule_90_merged_sessions_are_the_same_bytes_in_whatever_order_and_pieces_they_came():
+    older, newer, whole = IdleSessions(), IdleSessions(), IdleSessions()
+    for number in range(4000):
+        older.store(f"s{number}", 1, 1)
+        newer.store(f"s{number + 2000}", 2**53, 9)
+    for number in reversed(range(6000)):
+        whole.store(f"s{number}", *((1, 1) if number < 2000 else (2**53, 9)))
+    stored = b"".join(older.merged_with(()))
+    merged = b"".join(newer.merged_with(stored[at : at + 72] for at in range(0, len(stored), 72)))
+    assert merged == b"".join(whole.merged_with(()))
+    loaded = IdleSessions([merged])
+    assert (len(loaded), list(loaded.row("s1999")), list(loaded.row("s2000"))) == (6000, [1, 1], [2**53, 9])

@@ -1,11 +1,13 @@
 """`agreement`: all nodes have the same decided rounds, and the file matches them (promise 4).
 
 Journals are read read-only, without their lock, and after the file: everything in the file is decided, so
-a majority of journals has it by then. Memory: 25 bytes per round and node.
+a majority of journals has it by then. Memory: 25 bytes per round and node. Where a journal is compacted, the hashes in its
+base stand for the rounds that are gone.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
 from array import array
 from collections import Counter
@@ -13,10 +15,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER, Owner, owner_of
-from node_runtime.disk.replay import Scan, segment_name, segment_numbers
+from node_runtime.disk.replay import BEGINNING, Scan, segment_name, segment_numbers
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from votesync_cli.result import plural
@@ -26,6 +30,7 @@ from votesync_cli.verify.verdict import Place
 
 JOURNAL_DIR = "journal"
 _CHUNK = 1024 * 1024
+_ATTEMPTS = 3  # to read a journal whose node deletes old files meanwhile
 
 
 class _ReadOnly(OsStorage):
@@ -39,11 +44,14 @@ class _ReadOnly(OsStorage):
 
 
 class NodeJournal:
-    """One node's journal: digest and end of each round, and whether the file has the same bytes there."""
+    """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there."""
 
     def __init__(self, file: int) -> None:
         self._file = file
         self.node = -1
+        self.first = 1
+        self.base: Checkpoint | None = None
+        self.checkpoints: list[CheckpointFile] = []
         self.digests = bytearray()
         self.ends = array("Q")
         self.fits = bytearray()
@@ -53,7 +61,7 @@ class NodeJournal:
         self._voters: dict[int, frozenset[int]] = {}  # by the round that changed who they are
 
     def __len__(self) -> int:
-        return len(self.fits)
+        return self.first - 1 + len(self.fits)
 
     def read(self, directory: str) -> None:
         """Read all of it.
@@ -64,8 +72,21 @@ class NodeJournal:
         owner = _owner(storage, directory)
         self.node = owner.node
         scan = Scan(storage, directory, owner, None, self.take)
-        scan.replay()
-        self.decided, self.synced = min(self.decided, len(self)), min(scan.synced, len(self))
+        files = CheckpointFiles(storage, directory, owner.tag)
+        files.load(scan.can_resume)
+        self.checkpoints = list(files.files.values())
+        if files.base is not None:
+            self._start_at(files.base.checkpoint)
+        elif files.listed(BASE):
+            raise JournalError(f"{directory} begins with a checkpoint that cannot be read.")
+        scan.replay(len(self), files.resume(len(self)) or BEGINNING)
+        self.decided, self.synced = min(self.decided, len(self)), min(max(self.synced, scan.synced), len(self))
+
+    def _start_at(self, base: Checkpoint) -> None:
+        self.base = base
+        self.first = self.decided = self.synced = base.round.index
+        self._voters = {change.index: _voters_of(change) for change in base.changes}
+        self._add(base.round)
 
     def take(self, after: int, rounds: Sequence[Round], decided: int) -> None:
         """One frame of the journal: `rounds` replace everything after round `after`."""
@@ -78,33 +99,33 @@ class NodeJournal:
     def _add(self, round_: Round) -> None:
         """The next round. The file may end inside it."""
         data = rendered(round_)
-        found = platform.read_at(self._file, len(data), round_.offset) if data else b""
-        fits = data.startswith(found) if len(found) < len(data) else data == found
+        actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
+        fits = data.startswith(actual) if len(actual) < len(data) else data == actual
         if not fits and not self._unlike:
-            same = next((place for place, (a, b) in enumerate(zip(data, found, strict=False)) if a != b), len(found))
+            same = next((place for place, (a, b) in enumerate(zip(data, actual, strict=False)) if a != b), len(actual))
             line = data[data.rfind(b"\n", 0, same) + 1 :].split(b"\n", 1)[0]
             self._unlike[round_.index] = (round_.offset + same, line)
         if round_.members:
-            self._voters[round_.index] = frozenset(member.seat for member in round_.members if member.voter)
+            self._voters[round_.index] = _voters_of(round_)
         self.digests += round_.digest
         self.ends.append(round_.end)
         self.fits.append(fits)
 
     def _cut(self, after: int) -> None:
         """Remove the rounds after `after`, which were replaced."""
-        del self.digests[after * DIGEST_SIZE :]
-        del self.ends[after:]
-        del self.fits[after:]
+        count = after + 1 - self.first
+        del self.digests[count * DIGEST_SIZE :], self.ends[count:], self.fits[count:]
         self._unlike = {index: where for index, where in self._unlike.items() if index <= after}
         self._voters = {index: voters for index, voters in self._voters.items() if index <= after}
 
     def digest(self, index: int) -> bytes:
         """Of round `index`, empty where it has none."""
-        return bytes(self.digests[(index - 1) * DIGEST_SIZE : index * DIGEST_SIZE])
+        start = (index - self.first) * DIGEST_SIZE
+        return bytes(self.digests[start : start + DIGEST_SIZE]) if start >= 0 else b""
 
     def end(self, index: int) -> int:
-        """Where round `index` ends in the file; 0 for round 0."""
-        return self.ends[index - 1] if index else 0
+        """Where round `index` ends in the file; 0 for one before the first."""
+        return self.ends[index - self.first] if index >= self.first else 0
 
     def voters(self, index: int) -> frozenset[int]:
         """Who voted on round `index`; empty where that is the first members, whom no round lists."""
@@ -113,6 +134,10 @@ class NodeJournal:
     def unlike(self, index: int) -> tuple[int, bytes]:
         """(offset, the line as it should be) where the file first differs in round `index`, as far as that is known."""
         return self._unlike.get(index, (self.end(index - 1), b""))
+
+
+def _voters_of(round_: Round) -> frozenset[int]:
+    return frozenset(member.seat for member in round_.members if member.voter)
 
 
 def _owner(storage: OsStorage, directory: str) -> Owner:
@@ -156,6 +181,9 @@ class JournalJudge:
             return (Judged("agreement", "", self._findings, f"readable journals ({names(unread, 1)})"),)
         top = max(journals, key=lambda journal: journal.decided)
         self._compare_nodes(journals, top)
+        self._compare_checkpoints(journals)
+        if top.base is not None:
+            self._compare_hashes(top.node, top.base, end.size)
         self._compare_file(journals, top, end.size, complete=not unread)
         own = [journal for journal in journals if not self._owners or journal.node in self._owners]
         synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
@@ -163,6 +191,8 @@ class JournalJudge:
             what = f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}"
             self._findings.add(what)
         detail = f"{plural(len(journals), 'journal')}, decided up to round {top.decided:,} (byte {top.end(top.decided):,})"
+        if top.base is not None:
+            detail += f"; up to round {top.first:,} by the hashes of a checkpoint"
         if size == end.size < top.end(top.decided):
             detail += f"; the file has the first {end.size:,} bytes"
         needs = f"the journals of all nodes ({names(unread, 1)})" if unread else ""
@@ -171,27 +201,56 @@ class JournalJudge:
     def _read(self, file: int, unread: list[str]) -> list[NodeJournal]:
         journals: list[NodeJournal] = []
         for directory in self._directories:
-            journal = NodeJournal(file)
-            try:
-                journal.read(str(directory / JOURNAL_DIR))
-            except (JournalError, OSError) as error:
-                unread.append(str(error))
-                continue
-            journals.append(journal)
+            for attempts_left in reversed(range(_ATTEMPTS)):
+                journal = NodeJournal(file)
+                try:
+                    journal.read(str(directory / JOURNAL_DIR))
+                except (JournalError, OSError) as error:
+                    if not attempts_left:
+                        unread.append(str(error))
+                    continue
+                journals.append(journal)
+                break
         return journals
 
     def _compare_nodes(self, journals: Sequence[NodeJournal], top: NodeJournal) -> None:
         for journal in journals:
-            common = journal.decided * DIGEST_SIZE
-            if journal.digests[:common] != top.digests[:common]:
-                index = next(i for i in range(1, journal.decided + 1) if journal.digest(i) != top.digest(i))
+            common = range(max(journal.first, top.first), journal.decided + 1)
+            if common and journal.digest(common[-1]) != top.digest(common[-1]):  # a digest covers all rounds before it
+                index = next(i for i in common if journal.digest(i) != top.digest(i))
                 self._findings.add(f"nodes {top.node} and {journal.node} decided different contents for round {index}")
 
+    def _compare_checkpoints(self, journals: Sequence[NodeJournal]) -> None:
+        """Those of one round are the same bytes, unless the nodes were told to make them at different distances."""
+        makers: dict[tuple[int, ...], tuple[int, bytes]] = {}
+        for journal in journals:
+            for file in journal.checkpoints:
+                rounds = tuple(stretch.last for stretch in file.checkpoint.stretches())
+                node, seal = makers.setdefault(rounds, (journal.node, file.seal))
+                if seal != file.seal:
+                    self._findings.add(
+                        f"nodes {node} and {journal.node} have different checkpoints of round {file.round.index}"
+                    )
+
+    def _compare_hashes(self, node: int, base: Checkpoint, size: int) -> None:
+        with self._path.open("rb") as stream:
+            for stretch in base.stretches():
+                content = hashlib.sha256()
+                for offset in range(stretch.start, stretch.end, _CHUNK):
+                    content.update(stream.read(min(_CHUNK, stretch.end - offset)))
+                if stretch.end <= size and content.digest() != stretch.sha256:
+                    what = (
+                        f"bytes {stretch.start:,} to {stretch.end:,} do not match their hash in the checkpoint of node {node}"
+                    )
+                    self._findings.add(f"{what}; compare them with another copy", self._line_at(stretch.start))
+                    return
+
     def _compare_file(self, journals: Sequence[NodeJournal], top: NodeJournal, size: int, *, complete: bool) -> None:
-        wrong = top.fits.find(0, 0, top.decided) + 1
-        if wrong:
-            self._differs(top, wrong)
-            return
+        for journal in [*[journal for journal in journals if journal.first < top.first], top]:
+            wrong = journal.fits.find(0, 0, journal.decided + 1 - journal.first)
+            if wrong >= 0:
+                self._differs(journal, journal.first + wrong)
+                return
         index, longest = top.decided, max(journals, key=len)
         while index < len(longest) and longest.end(index) < size:  # after the hint: decided if a majority has it (rule 23)
             index += 1
@@ -231,7 +290,7 @@ class JournalJudge:
 
 def _holders(journals: Sequence[NodeJournal], index: int) -> int:
     """How many nodes hold the same round `index` as one another and as the file."""
-    counts = Counter(each.digest(index) for each in journals if len(each) >= index and each.fits[index - 1])
+    counts = Counter(each.digest(index) for each in journals if len(each) >= index and each.fits[index - each.first])
     return max(counts.values(), default=0)
 
 

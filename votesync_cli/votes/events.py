@@ -93,7 +93,7 @@ class Happening(Event):
     def is_minor(self) -> bool:
         """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair."""
         match self:
-            case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0):
+            case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted():
                 return True
         return False
 
@@ -311,6 +311,41 @@ class Restored(Happening):
     """A damaged journal is complete again, up to round `last`."""
 
     last: int
+
+
+class Checkpoint(Happening):
+    """A node has made the checkpoint of round `last`, which ends at byte `position` of the file."""
+
+    last: int
+    position: int
+    digest: str
+
+
+class CheckpointDelayed(Happening):
+    """A node has no room for a checkpoint."""
+
+    error: str
+
+
+class Compacted(Happening):
+    """A node no longer keeps the rounds up to `last`."""
+
+    last: int
+    position: int
+
+
+class Installed(Happening):
+    """A node goes on from the checkpoint of round `last`, which it has fetched from node `source`."""
+
+    last: int
+    position: int
+    source: int
+
+
+class Level(Happening):
+    """A leader proposed to raise the level of the log."""
+
+    level: int
 
 
 class NoQuorum(Happening):

@@ -24,7 +24,7 @@ MOST_WRITERS = 12  # named in a phrase
 SHARED = (events.Start, events.Stop, events.PeerDown, events.PeerUp, events.Voted, events.Follow, events.Fault, events.Heal)
 # Happenings are alike if these fields are, as far as they have them.
 ALIKE = ("round", "turn", "pre", "peer", "leader", "candidate", "reason", "last", "recovering", "fault", "error", "to", "ok")
-_NEUTRAL = (events.Start, events.Election, events.Repair, events.Members, events.Handover)
+_NEUTRAL = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
 
 
 def phrase(event: Event, *, many: bool = False) -> str:
@@ -65,7 +65,22 @@ def phrase(event: Event, *, many: bool = False) -> str:
             return str(event.detail)
         case events.Heal():
             return f"{event.fault} healed"
-    return _about_members(event) or _about_file(event) or _about_round(event)
+    return _about_members(event) or _about_file(event) or _about_checkpoints(event) or _about_round(event)
+
+
+def _about_checkpoints(event: Event) -> str | None:
+    match event:
+        case events.Checkpoint():
+            return f"made a checkpoint of round {event.last}"
+        case events.CheckpointDelayed():
+            return f"cannot write a checkpoint: {event.error}"
+        case events.Compacted():
+            return f"compacted its journal up to round {event.last}"
+        case events.Installed():
+            return f"caught up to round {event.last} with the checkpoint of node {event.source}"
+        case events.Level():
+            return f"raises the log to level {event.level}: journals may be compacted"
+    return None
 
 
 def _about_members(event: Event) -> str | None:
