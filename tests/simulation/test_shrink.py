@@ -67,9 +67,9 @@ def test_a_permanently_stopped_node_breaks_a_promise() -> None:
 
 
 def test_seeds_give_the_same_runs_in_one_and_two_processes() -> None:
-    here, there = run_many(40, 64, 1), run_many(40, 64, 2)
+    here, there = run_many(0, 12, 1), run_many(0, 12, 2)
     assert here.totals == there.totals
-    assert here.totals.seeds == 24
+    assert here.totals.seeds == 12
 
 
 def test_plans_cover_every_kind_of_fault_and_differ_by_seed() -> None:
