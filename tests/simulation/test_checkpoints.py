@@ -52,6 +52,8 @@ def test_rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
     world.wait(3 * SECOND)
     contents = [[node.disk.content(name) for name in files(node, ".checkpoint")] for node in world.nodes]
     assert len(contents[0]) == 2
+    crossing = [round_.index for round_ in world.truth.rounds if round_.offset // 1024 < round_.end // 1024]
+    assert [stretch.last for stretch in late.journal.checkpoints.newest.checkpoint.stretches()] == crossing
     assert contents[0] == contents[1] == contents[2]
     world.end()
 
@@ -293,11 +295,14 @@ def test_rule_95_a_node_that_is_recovering_does_not_vote_because_of_an_old_check
 
 
 def test_a_client_that_waits_at_a_node_which_catches_up_is_answered():
-    world = running(0)
+    world = running(0, clients=2)
     away = world.followers[-1]
-    world.leave_behind(away)
+    away.kill()
+    world.write(1, client=1)
+    world.write(60)
+    world.wait(10 * SECOND)
     away.boot()
-    answers = world.repeat(away, "c0", [6])
+    answers = world.repeat(away, "c1", [6])
     world.until(lambda: answers)
     assert answers == [(6, None, None)]
 
