@@ -55,6 +55,7 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/votes/events": {"msgspec"},  # a parser is pure
     "votesync_cli/votes/recording": {"msgspec.structs"},  # copies an event
     "votesync_cli/votes/wording": {"msgspec"},  # the same
+    "votesync_cli/insight/timeline/moments": {"msgspec"},  # the same
     "votesync_cli/verify/vote_evidence": {"msgspec"},  # a parser is pure
     "votesync_cli/verify/check": {"time"},  # to say how long it took
     "votesync_cli/verify/rules_journal": {  # the one module that reads the nodes' journals

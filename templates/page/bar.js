@@ -21,11 +21,11 @@ const bar = {
     line(10, this.width - 10, 3, ink.line);
     for (const band of run.bands) line(this.x(band.start), this.x(Math.min(run.end, band.end)), 5, band.kind === "down" || band.kind === "paused" ? ink.off : ink.fault);
     pen.font = "14px system-ui, 'DejaVu Sans', sans-serif"; pen.textAlign = "center"; pen.textBaseline = "middle";
-    let last = -20;
-    for (const moment of [...run.moments, ...run.violations]) {
+    const taken = [], rank = (moment) => ["fault", "down", "election", "violation"].indexOf(moment.kind); // where there is no room for all
+    for (const moment of [...run.moments, ...run.violations].sort((a, b) => rank(b) - rank(a))) {
       const x = this.x(moment.start), sign = SIGNS[moment.kind];
-      if (!sign || x - last < 11 && moment.kind !== "violation") continue;
-      last = x; pen.fillStyle = moment.kind === "election" ? ink.gold : moment.kind === "up" || moment.kind === "heal" ? ink.vote : moment.kind === "violation" ? ink.bad : ink.fault; pen.fillText(sign, x, 9);
+      if (!sign || taken.some((other) => Math.abs(x - other) < 11)) continue;
+      taken.push(x); pen.fillStyle = moment.kind === "election" ? ink.gold : moment.kind === "up" || moment.kind === "heal" ? ink.vote : moment.kind === "violation" ? ink.bad : ink.fault; pen.fillText(sign, x, 9);
     }
     pen.fillStyle = ink.ink; pen.beginPath(); pen.arc(this.x(t), base, 8, 0, 7); pen.fill();
     this.box.setAttribute("aria-valuemax", Math.round(run.end / 1e6)); this.box.setAttribute("aria-valuenow", Math.round(t / 1e6)); this.box.setAttribute("aria-valuetext", `${(t / 1e6).toFixed(1)} of ${(run.end / 1e6).toFixed(1)} seconds`);

@@ -4,11 +4,11 @@ const filePanel = {
   draw(scene, film, ms) {
     const current = scene.kind === "round" ? scene : null, entered = current ? film.entered(ms) : 0;
     const place = current ? run.rounds.indexOf(current) : after(run.rounds, scene.start) - 1;
-    const is = [place, current?.number, entered, run.rounds[place]?.number, acts.followed].join();
+    const is = [place, current?.number, entered, run.rounds[place]?.number, acts.followed?.round].join();
     if (is === this.was) return;
     this.was = is;
     const room = Math.max(3, Math.floor($("entries").clientHeight / 28)), rows = [];
-    for (let i = place; i >= 0 && rows.length < room; i--) {
+    for (let i = place; i >= 0 && rows.length < 2 * room; i--) {
       const round = run.rounds[i], isNew = round === current, lines = isNew ? round.lines.slice(0, this.shown(round, entered)) : round.lines;
       if (!isNew || entered === Infinity) rows.push(make("hr"));
       const left = (round.count ?? 0) - round.lines.length;
@@ -30,7 +30,7 @@ const filePanel = {
     const isClient = /^\d+$/.test(session);
     const sender = isClient ? `client ${session}` : session.startsWith("send-") ? "" : session;
     row.append(make("b", node, { title: `written through node ${node}` }), ...(sender ? [make("i", sender)] : []), make("span", text));
-    row.className = `${isNew ? "new" : ""} ${acts.followed === round.number ? "mine" : ""}`;
+    row.className = `${isNew ? "new" : ""} ${acts.followed?.round === round.number && acts.followed.text.startsWith(text) ? "mine" : ""}`;
     row.onclick = () => { player.goTo(round); explain(round, { line, node, session, text }); };
     return row;
   },
@@ -56,7 +56,9 @@ function showProof(proof) {
   button.onclick = () => {
     const box = $("detail"), close = make("button", "Close", { type: "button" }), list = make("ol");
     close.onclick = () => { box.hidden = true; filePanel.was = ""; player.ask(); };
-    box.hidden = false; box.replaceChildren(close, make("h3", proof.verdict === "FAIL" ? "A promise is broken" : "What was checked"), list);
+    box.hidden = false; box.replaceChildren(close, make("h3", proof.verdict === "FAIL" ? "A promise is broken" : "What was checked"));
+    for (const [place, text] of proof.quotes ?? []) box.append(make("pre", `${place}\n${text}`));
+    box.append(list);
     for (const [status, rule, text] of proof.rules) { const row = make("li", undefined, status === "FAIL" ? { class: "broken" } : {}); row.append(make("time", status === "PASS" ? "✓" : status === "FAIL" ? "✗" : "not checked"), make("span", `${rule}: ${text}`)); list.append(row); }
     if (run.violations.length) player.nextViolation();
     filePanel.was = ""; player.ask();

@@ -42,17 +42,25 @@ class Film {
       for (const arrow of arrived(["refusal"])) look.refused.add(arrow.from);
       const holder = this.holds.find((hold) => hold.a <= ms && ms < hold.b);
       look.writer = holder?.node ?? null; look.again = (holder?.attempt ?? 0) > 0;
+      look.nextWriter = this.holds.some((hold) => hold.b <= ms) ? this.holds.find((hold) => hold.a > ms) : null;
       look.isDecided = scene.state !== "open" && (look.votes.size > run.nodes >> 1 || this.holds.some((hold) => hold.a <= ms) || (!this.holds.length && ms >= this.told));
       look.isWritten = scene.state === "written" && ms >= Math.max(this.from, ...this.holds.map((hold) => hold.b));
       look.coming = ms < this.from && !this.hasClients ? ms / this.from : null;
     } else if (scene.kind === "election") {
       const won = scene.text.includes("leads");
       for (const arrow of arrived(["elects"])) look.votes.add(arrow.from);
-      look.votes.add(scene.nodes[0]);
+      for (const node of scene.nodes) look.votes.add(node);
       look.isDecided = won && (look.votes.size > run.nodes >> 1 || ms >= this.told);
       look.leader = look.isDecided ? scene.nodes[0] : null; look.term = scene.term;
       look.candidates = look.isDecided ? [] : scene.nodes;
     } else if (scene.kind === "down") scene.wasLeader = was.leader === scene.nodes[0];
+    const reached = new Set([...look.votes, ...arrived(["ballot", "asks", "leads"]).map((arrow) => arrow.to)]);
+    const since = scene.arrows.length || scene.kind === "round" ? scene.start - 1 : scene.end;
+    look.nodes = Array.from({ length: run.nodes }, (_, node) => {
+      const own = run.progress(node, since);
+      if (!reached.has(node)) return own;
+      return { term: Math.max(own.term, scene.term), last: scene.kind === "round" && scene.isOnDiskOf(node) ? scene.number : own.last };
+    });
     return look;
   }
   // How many of a round's messages are in the file by now.

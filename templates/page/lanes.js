@@ -16,10 +16,10 @@ const lanes = {
   t(x) { return this.from + (x - LEFT) / (this.width - LEFT - 12) * (this.to - this.from); },
   get high() { return Math.max(18, (this.height - TOP - BOTTOM) / run.lanes.length); },
   y(lane) { return TOP + (lane + 0.5) * this.high; },
-  show(from, to) { const span = Math.min(run.end, Math.max(20, to - from)), start = Math.max(0, Math.min(run.end - span, (from + to - span) / 2)); this.from = start; this.to = start + span; player.ask(); },
+  show(from, to) { const span = Math.min(run.end, Math.max(20, to - from)), start = Math.max(0, Math.min(run.end - span, (from + to - span) / 2)); this.follows = false; this.from = start; this.to = start + span; player.ask(); },
   zoom(factor, x = (this.width + LEFT) / 2) { const t = this.t(x), from = t - (t - this.from) * factor; this.show(from, from + (this.to - this.from) * factor); },
   move(share) { const by = share * (this.to - this.from); this.show(this.from + by, this.to + by); },
-  around(scene) { const pad = Math.max(600, (scene.end - scene.start) * 0.4); this.show(scene.start - pad, scene.end + pad); },
+  around(scene) { const pad = Math.max(600, (scene.end - scene.start) * 0.4); this.show(scene.start - pad, scene.end + pad); this.follows = true; },
   inWindow() { // rounds overlap a little, since the next one is voted on while one is written
     const stop = after(run.rounds, this.to), found = [];
     for (let i = stop - 1, quiet = 0; i >= 0 && quiet < 20; i--) run.rounds[i].end >= this.from ? (found.push(run.rounds[i]), quiet = 0) : quiet++;
@@ -31,8 +31,9 @@ const lanes = {
     this.ruler(); this.bands(); this.violations();
     pen.strokeStyle = ink.line; pen.lineWidth = 1.5;
     run.lanes.forEach((_, lane) => { pen.beginPath(); pen.moveTo(LEFT, this.y(lane)); pen.lineTo(width, this.y(lane)); pen.stroke(); });
-    if (rounds.length > NEAR) this.busy(rounds); else for (const round of rounds) this.round(round, round === scene);
-    for (const moment of run.moments) if (moment.end >= this.from && moment.start <= this.to) this.moment(moment, rounds.length <= NEAR);
+    const isNear = rounds.length <= 12 || rounds.length <= NEAR && rounds.some((round) => this.x(round.end) - this.x(round.start) > 6);
+    if (!isNear) this.busy(rounds); else for (const round of rounds) this.round(round, round === scene);
+    for (const moment of run.moments) if (moment.end >= this.from && moment.start <= this.to) this.moment(moment, isNear);
     pen.fillStyle = ink.paper; pen.fillRect(0, TOP - 8, LEFT - 6, height - TOP);
     pen.fillStyle = ink.ink; pen.textAlign = "left"; run.lanes.forEach((name, lane) => pen.fillText(name, 4, this.y(lane)));
     const x = this.x(t);
@@ -40,19 +41,18 @@ const lanes = {
   },
   ruler() {
     const least = (this.to - this.from) / Math.max(2, (this.width - LEFT) / 110);
-    let step = 1; for (const factor of [2, 2.5, 2]) if (step < least) step *= factor;
-    while (step < least) step *= 10 ** Math.max(0, Math.floor(Math.log10(least / step))) > 1 ? 10 ** Math.floor(Math.log10(least / step)) : 2;
+    const step = [1, 2, 5, 10].map((factor) => factor * 10 ** Math.floor(Math.log10(least))).find((one) => one >= least);
     this.pen.textAlign = "center"; this.pen.fillStyle = this.ink.soft;
     for (let t = Math.ceil(this.from / step) * step; t <= this.to; t += step) this.pen.fillText(step >= 1e6 ? `${t / 1e6} s` : step >= 1000 ? `${(t / 1e6).toFixed(3)} s` : `${(t / 1e3).toFixed(2)} ms`, this.x(t), 9);
   },
   bands() { // a partition is one thing: its name stands once, however many nodes report it
-    const { pen, ink } = this, named = new Set();
+    const { pen, ink } = this, named = [];
     for (const { lane, start, end, kind, text } of run.bands) {
       if (start > this.to || end < this.from) continue;
-      const a = Math.max(LEFT, this.x(start)), b = Math.min(this.width, this.x(Math.min(end, run.end))), isState = kind === "down" || kind === "paused", half = this.high * 0.4, name = `${text}@${Math.round(start / 2e5)}`;
+      const a = Math.max(LEFT, this.x(start)), b = Math.min(this.width, this.x(Math.min(end, run.end))), isState = kind === "down" || kind === "paused", half = this.high * 0.4;
       pen.fillStyle = isState ? ink.off : ink.fault; pen.globalAlpha = isState ? 0.35 : 0.13; pen.fillRect(a, this.y(lane) - half, Math.max(2, b - a), 2 * half); pen.globalAlpha = 1;
       const label = isState ? kind : text;
-      if (b - a > 50 && !(named.has(name) && !isState)) { named.add(name); pen.save(); pen.beginPath(); pen.rect(a, this.y(lane) - half, b - a, 2 * half); pen.clip(); pen.fillStyle = ink.ink; pen.textAlign = "left"; pen.fillText(label, a + 6, this.y(lane) - half + 8); pen.restore(); }
+      if (b - a > 50 && (isState || !named.some((one) => one.kind === kind && Math.abs(one.start - start) < 1e6))) { named.push({ kind, start }); pen.save(); pen.beginPath(); pen.rect(a, this.y(lane) - half, b - a, 2 * half); pen.clip(); pen.fillStyle = ink.ink; pen.textAlign = "left"; pen.fillText(label, a + 6, this.y(lane) - half + 8); pen.restore(); }
     }
   },
   violations() {
@@ -66,16 +66,17 @@ const lanes = {
   },
   busy(rounds) { // the share of the time in which each node wrote, and how many rounds there were
     const { pen, ink } = this, wide = 5, buckets = Math.ceil((this.width - LEFT) / wide), writes = run.lanes.map(() => new Float64Array(buckets)), many = new Float64Array(buckets);
-    for (const round of rounds) {
+    for (const [index, round] of rounds.entries()) {
+      const weight = index ? round.number - rounds[index - 1].number : 1; // it stands for those that were left out
       const place = Math.floor((this.x(round.start) - LEFT) / wide);
       if (place < 0 || place >= buckets) continue;
-      many[place]++;
-      for (let i = 0; i < round.flatHolds.length; i += 7) writes[round.flatHolds[i]][place]++;
+      many[place] += weight;
+      for (let i = 0; i < round.flatHolds.length; i += 7) writes[round.flatHolds[i]][place] += weight;
     }
     const top = Math.max(1, ...many);
     pen.fillStyle = ink.pen;
-    writes.forEach((found, lane) => found.forEach((n, place) => { if (n) { const tall = Math.max(2, this.high * 0.7 * n / top); pen.globalAlpha = 0.65; pen.fillRect(LEFT + place * wide, this.y(lane) - tall / 2, wide - 1, tall); } }));
-    pen.globalAlpha = 1; pen.textAlign = "right"; pen.fillStyle = ink.soft; pen.fillText(`${rounds.length.toLocaleString("en")} rounds: how much each node wrote. Zoom in for the messages.`, this.width - 12, this.height - 10);
+    writes.forEach((found, lane) => found.forEach((n, place) => { if (n) { const tall = Math.max(2, this.high * 0.45 * Math.min(1, n / top)); pen.globalAlpha = 0.65; pen.fillRect(LEFT + place * wide, this.y(lane) - tall / 2, wide - 1, tall); } }));
+    pen.globalAlpha = 1; pen.textAlign = "right"; pen.fillStyle = ink.soft; pen.fillText(`Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote. Zoom in for the messages.`, this.width - 12, this.height - 10);
   },
   round(round, isCurrent) {
     const { pen, ink } = this, a = this.x(round.start), b = this.x(round.end);
@@ -88,7 +89,7 @@ const lanes = {
   moment(moment, isNear) {
     const { pen, ink } = this, x = this.x(moment.start);
     if (isNear) for (const arrow of moment.arrows) this.arrow(arrow, moment.start);
-    if (moment.kind === "election" && moment.text.includes("leads")) { const lane = moment.nodes[0]; this.mark("leader", moment.end, lane, 6); pen.fillStyle = ink.gold; pen.textAlign = "left"; pen.fillText(`leads term ${moment.term}`, this.x(moment.end) + 10, this.y(lane) - this.high * 0.3); }
+    if (moment.kind === "election" && moment.text.includes("leads")) { const lane = moment.nodes[0]; this.mark("leader", moment.end, lane, 6); pen.fillStyle = ink.gold; pen.textAlign = "left"; pen.fillText(`term ${moment.term}`, Math.min(this.width - 56, this.x(moment.end) + 4), this.y(lane) - this.high * 0.3); }
     else if (moment.kind !== "resumed") { pen.fillStyle = moment.kind === "heal" || moment.kind === "up" ? ink.vote : ink.fault; pen.textAlign = "center"; for (const lane of moment.nodes) pen.fillText(SIGNS[moment.kind] ?? "•", x, this.y(lane)); }
   },
   arrow(arrow, zero) {

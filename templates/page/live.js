@@ -14,11 +14,11 @@ const acts = {
     try {
       const answer = await fetch(path, { method: "POST", headers: { "Content-Type": "application/json", "X-Votesync-Key": this.key }, body: JSON.stringify(body) });
       const said = await answer.json();
-      if (said.text) player.notice(said.text);
+      if (said.text && (!answer.ok || player.before)) player.notice(said.text);
       return answer.ok ? said : null;
     } catch { player.notice("The server does not answer. Is `votesync live` still running?"); return null; }
   },
-  order(verb, words = []) { menu.close(); player.goLive(); return this.post("act", { verb, words: words.map(String) }); },
+  order(verb, words = []) { menu.close(); player.awaitEffect(); return this.post("act", { verb, words: words.map(String) }); },
 };
 
 // --- menus of nodes and links ---
@@ -34,14 +34,14 @@ const menu = {
   close() { if (!$("menu").hidden) { $("menu").hidden = true; this.opened?.focus?.(); } },
 };
 function nodeMenu(id, x, y, from) {
-  const state = player.look?.off.get(id), of = `Node ${id}`;
+  const state = (acts.can ? run.at(run.end) : player.look)?.off.get(id), of = `Node ${id}`;
   if (!acts.can) { const look = player.look; tip.show([of, state === "down" ? "is off" : state === "paused" ? "is frozen" : look.leader === id ? `leads term ${look.term}` : look.leader === null ? "waits for a leader" : `follows node ${look.leader}`], x, y); return; }
-  const choices = state === "down" ? [["Start it", () => acts.order("start", [id])]] : state === "paused" ? [["Let it go on", () => acts.order("unpause", [id])], ["Kill it", () => acts.order("kill", [id])]]
-    : [["Kill it", () => acts.order("kill", [id])], ["Stop it in order", () => acts.order("stop", [id])], ["Freeze it", () => acts.order("pause", [id])], ["Set its clock 10 s ahead", () => acts.order("skew", [id])], ["Cut it off", () => acts.order("partition", [id])]];
+  const choices = state === "down" ? [["Start it", () => acts.order("start", [id])]] : state === "paused" ? [["Resume it", () => acts.order("unpause", [id])], ["Kill it", () => acts.order("kill", [id])]]
+    : [["Kill it", () => acts.order("kill", [id])], ["Stop it gracefully", () => acts.order("stop", [id])], ["Freeze it", () => acts.order("pause", [id])], ["Set its clock 10 s ahead", () => acts.order("skew", [id])], ["Cut it off", () => acts.order("partition", [id])]];
   menu.open(of, choices, x, y, from);
 }
 function linksMenu(links, x, y, from) {
-  const names = links.map(([a, b]) => `${a}–${b}`).join(", "), is = links.some(([a, b]) => player.look?.links.has(`${a}-${b}`));
+  const names = links.map(([a, b]) => `${a}–${b}`).join(", "), is = links.some(([a, b]) => run.at(run.end).links.has(`${a}-${b}`));
   menu.open(links.length > 1 ? `${links.length} links: ${names}` : `The link ${names}`, [
     [links.length > 1 ? "Cut them" : "Cut it", () => acts.order("cut", links.map((link) => link.join("-")))],
     [links.length > 1 ? "Slow them down by 100 ms" : "Slow it down by 100 ms", () => acts.order("delay", links.map((link) => link.join("-")))],
@@ -87,9 +87,9 @@ document.addEventListener("pointerdown", (event) => { if (!event.target.closest(
 // --- lessons: the scenarios of `votesync demo`, a caption a step ---
 function showLesson(lesson) {
   const box = $("lesson");
-  box.hidden = !lesson;
+  box.hidden = !lesson; acts.lesson = lesson;
   if (!lesson) return;
-  const button = (text, op) => { const made = make("button", text, { type: "button" }); made.onclick = () => { made.disabled = true; acts.post("lesson", { op }); }; return made; };
+  const button = (text, op) => { const made = make("button", text, { type: "button" }); made.onclick = () => { made.disabled = true; if (op === "do") player.awaitEffect(); acts.post("lesson", { op }); }; return made; };
   box.replaceChildren(make("p", lesson.state === "done" ? `Look: ${lesson.look}` : lesson.words), make("code", `${lesson.number} of ${lesson.steps}   $ ${lesson.command}`));
   if (lesson.output) box.append(make("pre", lesson.output));
   if (acts.can) box.append(...(lesson.state === "ready" ? [button("Do it", "do")] : lesson.state === "done" ? [button(lesson.number < lesson.steps ? "Next step" : "Finish", "next")] : []), button("End", "end"));
@@ -100,7 +100,7 @@ function connect(live) {
   const hash = new URLSearchParams(location.hash.slice(1));
   if (hash.get("key")) { sessionStorage.setItem("votesync-key", hash.get("key")); history.replaceState(null, "", location.pathname); } // a projector shows the address
   acts.key = sessionStorage.getItem("votesync-key") ?? "";
-  acts.post("hello", {}).then((said) => { acts.can = Boolean(said?.can); $("write").hidden = !said?.writes; if (acts.can) offer(live, said); ring.nodes.forEach((node) => (node.was = "")); player.ask(); });
+  acts.post("hello", {}).then((said) => { acts.can = Boolean(said?.can); $("write").hidden = !said?.writes; if (acts.can) { offer(live, said); showLesson(acts.lesson); } ring.nodes.forEach((node) => (node.was = "")); player.ask(); });
   const news = new EventSource(`events?after=${run.rounds.at(-1)?.number ?? 0}`), hears = (name, act) => news.addEventListener(name, (event) => { act(JSON.parse(event.data)); player.refresh(); });
   hears("rounds", ({ rows, end }) => { run.add(rows); run.arrange(end); });
   hears("between", ({ between, end }) => { run.happened(between); run.arrange(end); });
@@ -113,7 +113,8 @@ function connect(live) {
     if (!text.trim()) return;
     $("text").value = "";
     const said = await acts.post("messages", { text });
-    if (said?.round) player.follow(said.round);
+    if (!said) $("text").value ||= text; // refused: nobody wants to type it again
+    if (said?.round) { run.add(said.rows); run.arrange(); player.follow(said.round, text); }
   };
 }
 function offer(live, said) {
@@ -121,7 +122,7 @@ function offer(live, said) {
   orders.hidden = false; orders.replaceChildren();
   button("Kill the leader", () => acts.order("kill", ["leader"]), "The others elect a new one");
   button("Split the cluster", () => acts.order("partition", ["minority"]), "The leader and some others are cut off from the majority");
-  button("Split the vote", () => acts.order("split-vote"), "The leader dies, and all others stand for election at the same time");
+  button("Split the vote", () => acts.order("split-vote"), "The leader dies while the links are slow, so several nodes stand for election at once");
   button("Heal", () => acts.order("recover"), "Start all nodes, and heal all faults");
   const lessons = button("Lessons", () => { const box = lessons.getBoundingClientRect(); menu.open("Play a lesson", live.lessons.map(([name, summary]) => [summary, () => { menu.close(); acts.post("lesson", { op: "start", name }); }]), box.left, box.bottom + 6, lessons); }, "Six short ones, on this cluster");
   if (said.guests) {

@@ -1,6 +1,6 @@
 // The player: which scene is shown, how far it is, and the controls.
 const player = {
-  scene: null, ms: 0, playing: true, speed: 1, look: null, lost: "", said: "", noticeUntil: 0, view: "ring", isAsked: false, last: 0, following: true,
+  scene: null, ms: 0, playing: true, speed: 1, look: null, lost: "", said: "", noticeUntil: 0, view: "ring", isAsked: false, last: 0,
   ask() { if (!this.isAsked) { this.isAsked = true; requestAnimationFrame((now) => this.frame(now)); } },
   start() { this.scene = data.live ? run.scenes.at(-1) : run.scenes[0]; this.ms = 0; this.ask(); },
   frame(now) {
@@ -31,16 +31,18 @@ const player = {
     const { scene } = this;
     if (!scene) this.start();
     else if (!run.scenes.includes(scene)) { this.scene = run.scenes.find((one) => one.kind === scene.kind && one.start === scene.start && one.term === scene.term) ?? run.scenes[Math.max(0, after(run.scenes, scene.start) - 1)] ?? null; }
+    const effect = this.before && run.moments.find((moment) => moment.start >= this.before.end - 1e6 && !this.before.moments.has(moment.kind + moment.start));
+    if (effect) { this.noticeUntil = 0; this.goTo(effect); this.toggle(true); }
     if (this.wanted) { const found = run.rounds.find((round) => round.number >= this.wanted); if (found) { this.wanted = null; this.goTo(found); this.toggle(true); } }
     this.ask();
   },
   draw(now) {
     const { scene } = this, film = filmOf(scene), ms = Math.min(this.ms, film.length), look = (this.look = film.look(ms)), t = scene.start + this.timeAt(film, ms);
-    if (this.view === "ring") ring.draw(scene, film, ms, look); else { if (this.playing && this.shownScene !== scene) lanes.around(scene); lanes.draw(scene, t); }
+    if (this.view === "ring") ring.draw(scene, film, ms, look); else { if (this.playing && lanes.follows && this.shownScene !== scene) lanes.around(scene); lanes.draw(scene, t); }
     this.shownScene = scene;
     bar.draw(t); filePanel.draw(scene, film, ms);
-    const isIdle = data.live && this.playing && ms >= film.length;
-    if (now > this.noticeUntil) this.say(isIdle && (look.leader !== null || data.live.isForeign) ? (acts.can ? "Nothing to vote on. Write a message, or break something." : "Nothing to vote on. Waiting for the next message.") : sentence(scene, look));
+    const isIdle = data.live && this.playing && ms >= film.length && scene === run.scenes.at(-1);
+    if (now > this.noticeUntil) this.say(isIdle && run.nodes - look.off.size > run.nodes >> 1 && (look.leader !== null || data.live.isForeign) ? (acts.can ? "Nothing to vote on. Write a message, or break something." : "Nothing to vote on. Waiting for the next message.") : sentence(scene, look));
     this.status(film);
     Object.assign(document.body.dataset, { ready: "yes", scene: scene.kind, round: scene.number ?? "", ms: Math.round(ms) });
   },
@@ -58,12 +60,13 @@ const player = {
     if (button.textContent !== text) button.textContent = text;
   },
   say(text) { if (this.said !== text) { this.said = text; $("say").textContent = text; } },
-  notice(text) { this.noticeUntil = performance.now() + 3500; this.say(text); },
+  notice(text) { this.noticeUntil = performance.now() + 3500; this.say(text); setTimeout(() => this.ask(), 3600); },
   toggle(playing = !this.playing) { this.playing = playing; $("play").textContent = playing ? "❚❚" : "▶"; this.last = performance.now(); this.ask(); },
-  goTo(scene, ms = 0) { this.scene = scene; this.ms = ms; if (this.view === "lanes") lanes.around(scene); this.toggle(false); },
+  goTo(scene, ms = 0) { this.before = null; this.scene = scene; this.ms = ms; if (this.view === "lanes") lanes.around(scene); this.toggle(false); },
   goLive() { if (!data.live) return; this.scene = run.scenes.at(-1) ?? null; this.ms = 0; this.toggle(true); },
   seek(t) { const place = Math.max(0, after(run.scenes, t) - 1); if (run.scenes[place]) { this.scene = run.scenes[place]; this.ms = 0; this.ask(); } },
   step(by) { // one message, into the scene before or after where there is none
+    if (!this.scene) return;
     this.toggle(false);
     const film = filmOf(this.scene), place = run.scenes.indexOf(this.scene);
     const next = by > 0 ? film.steps.find((ms) => ms > this.ms + 1) : film.steps.findLast((ms) => ms < this.ms - 1);
@@ -72,7 +75,9 @@ const player = {
     this.ask();
   },
   nextViolation() { const next = run.violations.find((one) => one.start > (this.scene?.kind === "violation" ? this.scene.start : -Infinity)) ?? run.violations[0]; if (next) this.goTo(next); },
-  follow(round) { acts.followed = round; this.wanted = round; this.refresh(); },
+  // Somebody acts: show the effect as soon as it is logged, without playing out what came before.
+  awaitEffect() { this.before = { end: run.end, moments: new Set(run.moments.map((moment) => moment.kind + moment.start)) }; this.toggle(true); },
+  follow(round, text) { acts.followed = { round, text }; this.wanted = round; this.refresh(); },
 };
 
 // --- the controls ---

@@ -1,8 +1,9 @@
 // The nodes in a ring, and the messages between them as dots that travel along the links.
 const SVG = $("ring").namespaceURI;
-const shape = (name, set, parent, text) => {
+const set = (element, values) => { for (const key in values) element.setAttribute(key, values[key]); };
+const shape = (name, attributes, parent, text) => {
   const made = document.createElementNS(SVG, name);
-  for (const key in set) made.setAttribute(key, set[key]);
+  set(made, attributes);
   if (text !== undefined) made.textContent = text;
   parent?.append(made);
   return made;
@@ -46,7 +47,6 @@ const ring = {
     this.size = Math.max(13, Math.min(58, room * (n <= 5 ? 0.115 : 0.115 * Math.sqrt(6 / n))));
     const across = Math.min(width / 2 - this.size - 26, height * 0.68), up = height / 2 - this.size - 36;
     this.places = Array.from({ length: n }, (_, i) => { const angle = 2 * Math.PI * i / n - Math.PI / 2; return n === 1 ? [width / 2, height / 2] : [width / 2 + across * Math.cos(angle), height / 2 + 8 + up * Math.sin(angle)]; });
-    const set = (element, values) => { for (const key in values) element.setAttribute(key, values[key]); };
     for (const { a, b, wire, touch, sign } of this.links.values()) {
       const [[x1, y1], [x2, y2]] = [this.places[a], this.places[b]];
       set(wire, { x1, y1, x2, y2 }); set(touch, { x1, y1, x2, y2 }); set(sign, { x: x1 + (x2 - x1) * 0.42, y: y1 + (y2 - y1) * 0.42 + 6 });
@@ -55,7 +55,7 @@ const ring = {
     this.nodes.forEach((node, i) => {
       node.g.setAttribute("transform", `translate(${this.places[i].join(" ")})`);
       set(node.body, { r }); set(node.halo, { r: r + 11 }); set(node.crown, { transform: `translate(0 ${-r - 5}) scale(${Math.max(0.5, r / 50)})` });
-      set(node.id, { y: r * (r < 34 ? 0.24 : 0.12), "font-size": r * 0.74 }); set(node.role, { y: r + Math.max(14, r * 0.5), "font-size": Math.max(11, Math.min(15, r * 0.28)) });
+      set(node.id, { y: r * (r < 28 ? 0.24 : 0.12), "font-size": r * 0.74 }); set(node.role, { y: r + Math.max(14, r * 0.5), "font-size": Math.max(11, Math.min(15, r * 0.28)) });
       set(node.badge, { transform: `translate(${r * 0.76} ${-r * 0.76}) scale(${Math.max(0.6, r / 48)})` }); node.was = "";
     });
   },
@@ -63,38 +63,40 @@ const ring = {
   draw(scene, film, ms, look) {
     for (const { g, a, b, sign } of this.links.values()) {
       const fault = look.links.get(`${a}-${b}`), name = fault === "cut" ? "cut" : fault ? "slow" : look.off.has(a) || look.off.has(b) ? "apart" : "";
+      if (acts.can && !g.hasAttribute("tabindex")) set(g, { tabindex: 0, role: "button", "aria-label": `Link between nodes ${a} and ${b}` });
       const classes = `link ${name} ${acts.can ? "can" : ""}`;
-      if (g.getAttribute("class") !== classes) { g.setAttribute("class", classes); sign.textContent = name === "cut" ? "✕" : name === "slow" ? fault : ""; }
+      if (g.getAttribute("class") !== classes) { g.setAttribute("class", classes); sign.textContent = name === "cut" ? "✕" : name === "slow" && look.links.size <= 4 ? fault : ""; }
     }
     this.nodes.forEach((node, id) => this.drawNode(node, id, scene, look));
     this.fly(look, scene, ms);
   },
   drawNode(node, id, scene, look) {
     const state = look.off.get(id), leads = look.leader === id, asks = look.candidates.includes(id), writes = look.writer === id;
-    const behind = scene.kind === "round" && !state && !look.votes.has(id);
+    const { term, last } = look.nodes[id], isCutOff = look.links.get([id, look.leader].sort((a, b) => a - b).join("-")) === "cut";
     const role = state === "down" ? "off" : state === "paused" ? "frozen" : writes ? "writes" : asks ? "asks for votes" : leads ? (scene.kind === "round" && !look.isDecided && look.stage !== "before" ? "waits for votes" : "leads")
-      : look.leader === null && !data.live?.isForeign ? "waits for a leader" : "";
+      : isCutOff || look.leader === null && !data.live?.isForeign ? "waits for a leader" : look.skewed.has(id) ? "wrong clock" : "";
     const voted = look.votes.has(id) ? "yes" : look.refused.has(id) ? "no" : "", round = scene.kind === "round" ? scene.number : run.roundBefore(scene.start)?.number ?? 0;
-    const is = [state, leads, asks, writes, role, voted, behind, round, look.term, look.isWritten].join();
+    const is = [state, leads, asks, writes, role, voted, last, round, term, scene.kind, look.isWritten].join();
     if (is === node.was) return; // most frames change no node
     node.was = is;
     node.g.setAttribute("class", ["node", state === "down" && "off", state === "paused" && "frozen", leads && "leading", asks && "standing"].filter(Boolean).join(" "));
-    node.g.setAttribute("aria-label", `Node ${id}${role ? `, ${role}` : ""}, term ${look.term}`);
-    node.crown.style.display = leads ? "" : "none"; node.halo.style.display = writes ? "" : "none"; node.role.textContent = this.size < 26 ? "" : state === "down" ? "off" : [role, look.term ? `term ${look.term}` : ""].filter(Boolean).join(" · ");
+    node.g.setAttribute("aria-label", `Node ${id}${role ? `, ${role}` : ""}, term ${term}`);
+    node.crown.style.display = leads ? "" : "none"; node.halo.style.display = writes ? "" : "none";
+    const labels = this.size < 20 ? [] : [role, term && state !== "down" ? `term ${term}` : ""].filter(Boolean);
+    const rows = this.svg.clientWidth < 600 ? labels : [labels.join(" · ")]; // one long row would run off a phone
+    node.role.replaceChildren(...rows.map((text, row) => shape("tspan", { x: 0, dy: row ? "1.15em" : 0 }, null, text)));
     node.badge.replaceChildren();
     if (voted) { const mark = shape("g", { class: voted === "yes" ? "vote" : "refusal" }, node.badge); TRAVELLERS[voted === "yes" ? "vote" : "refusal"](mark); }
-    this.drawLog(node, round, behind, Boolean(state), look);
+    this.drawLog(node, round, last, scene.kind === "round" && !look.isWritten);
   },
   // The end of its log: a square a round, filled if the node has it on disk.
-  drawLog(node, round, behind, isOff, look) {
+  drawLog(node, round, last, isUnderWay) {
     node.log.replaceChildren();
-    if (this.size < 34 || isOff) return;
+    if (this.size < 28 || data.live?.isForeign && !last) return;
     const many = 4, side = this.size * 0.17, step = side * 1.35, left = -(many * step - side * 0.35) / 2, top = this.size * 0.38;
-    for (let k = 0; k < many; k++) {
-      const number = round - many + 1 + k;
-      if (number < 1) continue;
-      const has = number < round ? !isOff : !behind && look.stage !== "before" && !isOff;
-      shape("rect", { x: left + k * step, y: top, width: side, height: side, rx: 2, class: has ? (number === round && !look.isWritten ? "has" : "done") : "" }, node.log);
+    const end = run.rounds.findLastIndex((one) => one.number <= round) + 1;
+    for (const [k, { number }] of run.rounds.slice(Math.max(0, end - many), end).entries()) {
+      shape("rect", { x: left + k * step, y: top, width: side, height: side, rx: 2, class: number <= last ? (number === round && isUnderWay ? "has" : "done") : "" }, node.log);
     }
   },
   fly(look, scene, ms) {

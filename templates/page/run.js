@@ -22,6 +22,10 @@ class Round {
     this.flat = arrows; this.flatHolds = holds;
   }
   get arrows() { return (this.unfolded ??= inFives(this.flat)); }
+  isOnDiskOf(node) {
+    return node === this.leader || this.arrows.some((arrow) => arrow.from === node && ["vote", "late"].includes(arrow.kind))
+      || this.marks.some(([, lane, , text]) => lane === node && text.startsWith("votes yes"));
+  }
   get holds() {
     if (!this.unfoldedHolds) {
       this.unfoldedHolds = [];
@@ -45,8 +49,11 @@ const run = {
   add(rows) {
     for (const row of rows) {
       const round = new Round(row), last = this.rounds.at(-1);
-      if (last && round.number <= last.number) continue; // sent again after the connection was lost
-      this.rounds.push(round);
+      if (!last || round.number > last.number) { this.rounds.push(round); continue; }
+      // Sent again after the connection was lost, or fetched for a message that is followed.
+      const place = this.rounds.findLastIndex((one) => one.number <= round.number), twin = this.rounds[place];
+      if (twin?.number !== round.number) this.rounds.splice(place + 1, 0, round);
+      else if (round.lines.length > twin.lines.length) twin.lines = round.lines;
     }
     if (this.rounds.length > MOST_ROUNDS) this.rounds = this.rounds.filter((_, place) => place > MOST_ROUNDS / 2 || place % 2);
   },
@@ -54,6 +61,8 @@ const run = {
     this.moments = moments.map((row) => new Moment(row));
     this.marks = marks.map(([t, lane, kind, term, text]) => ({ t, lane, kind, term, text }));
     this.bands = bands.map(([lane, start, took, kind, text, links, isOpen]) => ({ lane, start, end: isOpen ? Infinity : start + took, kind, text, links }));
+    for (const down of this.bands.filter((band) => band.kind === "down")) // a dead node cannot log that a fault has ended
+      for (const band of this.bands) if (band.links.length && band.lane === down.lane && band.start < down.start) band.end = Math.min(band.end, down.start);
   },
   broke(rows) { this.violations = rows.map(([rule, start, took, round, text]) => ({ kind: "violation", rule, start, end: start + took, round, text, nodes: [], arrows: [], holds: [] })); },
   arrange(end) {
@@ -63,17 +72,24 @@ const run = {
   // --- what was true at a time ---
   electionAt(t) { return this.moments.findLast((moment) => moment.kind === "election" && moment.end <= t && moment.text.includes("leads")); },
   roundBefore(t) { const place = after(this.rounds, t); return this.rounds[place - 1]; },
+  // A node's own term and the last round that it voted for. One that is cut off learns of neither.
+  progress(node, t) {
+    const place = after(this.rounds, t), round = this.rounds.slice(Math.max(0, place - 50), place).findLast((one) => one.isOnDiskOf(node));
+    const mark = this.marks.findLast((one) => one.lane === node && one.t <= t);
+    return { term: Math.max(round?.term ?? 0, mark?.term ?? 0), last: round?.number ?? 0 };
+  },
   at(t) {
-    const off = new Map(), links = new Map();
+    const off = new Map(), links = new Map(), skewed = new Set();
     for (const band of this.bands) {
       if (band.start > t || band.end <= t) continue;
       if (band.kind === "down" || band.kind === "paused") off.set(band.lane, band.kind);
+      if (band.kind === "skew") skewed.add(band.lane);
       for (const [a, b] of band.links) links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
     }
     const elected = this.electionAt(t), round = this.roundBefore(t);
     const isNewer = round && round.leader !== null && (!elected || round.term >= elected.term);
     const leader = isNewer ? round.leader : elected ? elected.nodes[0] : null;
-    return { off, links, leader: off.has(leader) ? null : leader, term: isNewer ? round.term : elected?.term ?? 0 };
+    return { off, links, skewed, leader: off.has(leader) ? null : leader, term: isNewer ? round.term : elected?.term ?? 0 };
   },
 };
 // The place of the first item that starts after `t`.

@@ -19,6 +19,7 @@ const sentences = {
     if (look.stage === "before") return `${first(some(round.count ?? 0, "message"))} ${round.count === 1 ? "has" : "have"} come in. Node ${round.leader} collects them for round ${round.number}.`;
     if (look.isWritten) return `Round ${round.number} is in the file, for good.`;
     if (look.writer !== null) return look.again ? `Node ${look.writer} has the permission now: the writer before it was silent.` : `Only node ${look.writer} may write now.`;
+    if (look.nextWriter) return `Only node ${look.nextWriter.node} may write now.`; // the permission is on its way there
     if (look.isDecided) return `${first(number(Math.max(majority, look.votes.size)))} of ${of} have it on disk: round ${round.number} is decided.`;
     if (look.votes.size > 1) return `${first(number(look.votes.size))} of ${of} have round ${round.number} on disk. ${first(number(majority))} are needed.`;
     return `Node ${round.leader ?? "?"} proposes round ${round.number} with ${some(round.count ?? 0, "message")}, and asks everybody for a vote.`;
@@ -30,8 +31,7 @@ const sentences = {
     return `${who} has heard of no leader for too long. It asks for votes in term ${moment.term}.`;
   },
   down: (moment) => `Node ${moment.nodes[0]} is down. ${moment.wasLeader ? "It was the leader, so nothing can be decided until there is another one." : "The others go on without it, as long as they are a majority."}`,
-  up: (moment) => `${first(moment.text)}.`,
-  heal: (moment) => `${moment.text.includes("cut") || moment.text.includes("partition") ? "The network is whole again" : first(moment.text)}.`,
+  heal: (moment, look) => `${moment.text.includes("cut") && !look.links.size ? "The network is whole again" : first(moment.text)}.`,
   violation: (broken) => `A promise is broken: ${broken.text}.`,
 };
 const sentence = (scene, look) => (sentences[scene.kind] ?? ((moment) => `${first(moment.text)}.`))(scene, look);

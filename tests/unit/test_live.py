@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from votesync_cli.live.text import SharedText
 from votesync_cli.live.verb import recorded_page
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
+from votesync_cli.votes.sampling import between_rounds, mentions_round
 
 PARTS = {
     "page.css": "p {}",
@@ -118,6 +120,7 @@ def test_a_verdict_becomes_one_sentence() -> None:
     }  # fmt: skip
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
     assert (proof([broken, {"verdict": "FAIL"}]) or {})["text"] == "order: its time is less"
+    assert "once" not in proof(passed[1:])["text"], "without histories, nobody knows"
     assert proof([]) is None
 
 
@@ -184,7 +187,38 @@ def test_a_node_that_was_frozen_by_hand_is_told() -> None:
     chronicle.did(deeds_of([json.dumps(row).encode()]))
     news = chronicle.take(1.0)
     assert news.between is not None
-    assert [moment[2] for moment in news.between["moments"]].count("paused") == 1
+    assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
+    assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
+
+
+def test_an_idle_node_dies_when_the_others_lose_it():
+    maker = RunMaker(3)
+    maker.now += 60_000_000
+    maker.say(0, "peer_down", peer=1, reason="closed")
+    assert [moment.t >= 60_000_000 for moment in moments(timeline(maker.recording())) if moment.kind == "down"] == [True]
+
+
+def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
+    maker, chronicle, reader = story(), Chronicle(lambda *_: []), LogReader()
+    for log in maker.logs.values():
+        for line in between_rounds(line.encode() for line in log):
+            chronicle.hear(reader.read(line), is_past=True)
+    news = chronicle.take(GIVEN_UP * 2)
+    assert news.rows == []
+    assert news.between["moments"] == run_data(timeline(maker.recording()), "t")["between"]["moments"]
+
+
+def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):
+    maker, chronicle = RunMaker(), Chronicle(lambda *_: [], range(5))
+    heard(maker, chronicle, 0.0, {}, LogReader())
+    chronicle.take(1.0)
+    for _ in range(2):
+        maker.round(*(maker.send("3", 3) for _ in range(20)))
+    (tmp_path / "output.txt").write_bytes(maker.file)
+    lines = [line for node, log in maker.logs.items() for line in log if node != 1 and mentions_round(line, 3)]
+    entries = partial(SharedText(tmp_path / "output.txt").between, keep="39")
+    (row,) = chronicle.rows_of(list(map(LogReader().read, lines)), 3, entries)
+    assert (row[0], row[8][0], row[10][-1].text) == (3, 3, "39")
 
 
 def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path: Path) -> None:

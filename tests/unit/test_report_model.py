@@ -18,7 +18,7 @@ from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.moments import DRAWN, KINDS
 from votesync_cli.insight.report.nodes import Reign, Votes, reigns
 from votesync_cli.insight.report.story import story as story_of
-from votesync_cli.insight.timeline.diagram import Band
+from votesync_cli.insight.timeline.diagram import Band, live_picture, noticed_bands
 from votesync_cli.verify.history import Histories
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
@@ -76,7 +76,9 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
         Band(3, 1_500_000, 9_000_000, "down", ""), Band(1, 8_000_000, 9_000_000, "down", ""),
         Band(0, 100, 3_000_000, "cut", ""), Band(2, 200, 3_000_100, "cut", ""), Band(4, 300, 4_000_000, "cut", ""),
     ]  # fmt: skip
-    found = stretches(bands, range(5), maker.recording().events)
+    picture = live_picture(maker.recording(), {}, 0, maker.now)
+    picture.bands = bands
+    found = stretches(noticed_bands(picture), range(5))
     down = Stretch(maker.now, 9_000_000, "down", (3,))
     assert found[:3] == [Stretch(100, 3_000_100, "cut", (0, 2)), Stretch(300, 4_000_000, "cut", (4,)), down]
     assert [stretch.text(5) for stretch in found] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]

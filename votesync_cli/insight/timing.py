@@ -11,11 +11,14 @@ Three times are not logged directly:
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import groupby
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from votesync_cli.votes.events import Grant, Turn, Vote
+from votesync_cli.votes.events import Event, Grant, Turn, Vote
 from votesync_cli.votes.rounds import Proposal, RoundState, RoundTrace
+
+E = TypeVar("E", bound=Event)
 
 LATE = 20_000  # microseconds by which an event may be logged late
 
@@ -84,6 +87,16 @@ class Held(NamedTuple):
     def turns_text(self) -> str:
         """`turn 3`, `turns 3 to 5`."""
         return turns_text(self.turn, self.upto)
+
+
+def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
+    """Group events that follow each other within `gap` microseconds."""
+    groups: list[list[E]] = []
+    for event in events:
+        if not groups or event.t - groups[-1][-1].t > gap:
+            groups.append([])
+        groups[-1].append(event)
+    return groups
 
 
 def turns_text(turn: int, upto: int) -> str:

@@ -32,7 +32,8 @@ class News(NamedTuple):
 class Chronicle:
     """The run so far. Times are in seconds of one clock of the reader; those of the rows are microseconds from `zero`."""
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: Lines, nodes: Sequence[int] = ()) -> None:
+        self._nodes = nodes
         self.rows: deque[list[Any]] = deque()
         self.between: dict[str, Any] = {"moments": [], "marks": [], "bands": []}
         self.picture = Timeline()
@@ -60,15 +61,15 @@ class Chronicle:
             row = [found.ordinal, now - self.zero, 0, "written", None, 0, len(found.blocks), [], [], [], entries(found)]
             self._unvoted.append(row)
 
-    def hear(self, event: Event) -> None:
-        """Add an event; those of a node come in order."""
+    def hear(self, event: Event, *, is_past: bool = False) -> None:
+        """Add an event; those of a node come in order. Rounds of the past get no row."""
         if isinstance(event, Start) and event.node in self._latest:
             self._said.append(self._latest[event.node])  # since when it was down
         self._latest[event.node], self._has_news = event, True
         if not isinstance(event, AboutRound):
             self._said.append(event)
             del self._said[:-MOST_EVENTS]
-        elif event.round > self._done:
+        elif event.round > self._done and not is_past:
             self._open.append(event)
 
     def take(self, now: float) -> News:
@@ -78,23 +79,33 @@ class Chronicle:
         if not (self._has_news or self._open):
             return News(grown, None, self.end)
         events = sorted([*self._said, *self._open, *self._latest.values()], key=lambda event: event.seq)
-        found = from_events(list({id(event): event for event in events}.values()), self._base)
+        found = from_events(list({id(event): event for event in events}.values()), self._base, self._nodes)
         self._has_news = False
         if not found.events:
             return News(grown, None, self.end)
         if self.zero is None:
             self.zero, self._base = found.events[0].t, found.base
-        found.paused = pauses(self.deeds, found.base, found.events[-1].t)
-        self.end = max(self.end, found.events[-1].t - self.zero)
+        last = max([found.events[-1].t, *(deed.at(found.base) + 1 for deed in self.deeds)])  # idle nodes log nothing
+        found.paused = pauses(self.deeds, found.base, last)
+        self.end = max(self.end, last - self.zero)
         ready = self._ready(found, now)
-        self.picture = live_picture(found, ready, self.zero)
-        rows = round_rows(self.picture, {index: tuple(self._of(trace)) for index, trace in ready.items()})
+        self.picture = live_picture(found, ready, self.zero, last)
+        rows = round_rows(self.picture, {index: _entries(trace, self._lines) for index, trace in ready.items()})
         if ready:
             self._done = max(ready)
             self._open = [event for event in self._open if event.round > self._done]
             self._keep(rows)
         before, self.between = self.between, between(self.picture)
         return News([*grown, *rows], self.between if self.between != before else None, self.end)
+
+    def rows_of(self, events: Sequence[Event], number: int, lines: Lines) -> list[list[Any]]:
+        """The row of one round, made of these events alone; none if they do not show it written. Changes nothing."""
+        recording = from_events(events, self._base, self._nodes)
+        trace = recording.traces.get(number)
+        if self.zero is None or trace is None or trace.state != "written":
+            return []
+        picture = live_picture(recording, {number: trace}, self.zero, recording.events[-1].t)
+        return round_rows(picture, {number: _entries(trace, lines)})
 
     def _ready(self, found: Recording, now: float) -> Mapping[int, RoundTrace]:
         heard: dict[int, float] = {}
@@ -110,12 +121,13 @@ class Chronicle:
             ready[index] = trace
         return ready
 
-    def _of(self, trace: RoundTrace) -> Iterable[Entry]:
-        ballot = trace.chosen.ballot if trace.chosen is not None else None
-        return self._lines(ballot.offset, ballot.end) if ballot is not None and ballot.count else ()
-
     def _keep(self, rows: Iterable[list[Any]]) -> None:
         self.rows.extend(rows)
         if len(self.rows) > MOST_ROUNDS:
             older = len(self.rows) // 2
             self.rows = deque(row for place, row in enumerate(self.rows) if place >= older or place % 2)
+
+
+def _entries(trace: RoundTrace, lines: Lines) -> list[Entry]:
+    ballot = trace.chosen.ballot if trace.chosen is not None else None
+    return list(lines(ballot.offset, ballot.end)) if ballot is not None and ballot.count else []

@@ -64,7 +64,7 @@ class Hub:
         """A broken rule, at the round that its counterexample names, or now."""
         shown = row.get("counterexample") or {}
         named = [vote["round"] for vote in shown.get("votes") or () if isinstance(vote.get("round"), int)]
-        found = next((known for known in self.chronicle.rows if known[0] in named), None)
+        found = next((known for known in list(self.chronicle.rows) if known[0] in named), None)
         start, took, number = (found[1], found[2], found[0]) if found is not None else (self.chronicle.end, 0, None)
         return [row["rule"], start, took, number, shown.get("what") or row["detail"]]
 
@@ -92,7 +92,7 @@ class Hub:
         own: asyncio.Queue[str | None] = asyncio.Queue()
         self._viewers.add(own)
         try:
-            rows = [row for row in self.chronicle.rows if row[0] > after]
+            rows = [row for row in list(self.chronicle.rows) if row[0] > after]
             yield event("rounds", {"rows": rows, "end": self.chronicle.end}, rows[-1][0] if rows else after)
             yield event("between", {"between": self.chronicle.between, "end": self.chronicle.end})
             yield event("violations", self.violations) + event("proof", self.proof) + event("lesson", self.lesson)

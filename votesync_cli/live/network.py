@@ -6,6 +6,7 @@ import errno
 import ipaddress
 import re
 import socket
+from collections.abc import Callable
 from typing import Any
 
 import psutil
@@ -28,6 +29,7 @@ def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.sock
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             sock.bind((host, port))
+            sock.listen()  # the browser may be faster than the server
             return sock
         except OSError as error:
             sock.close()
@@ -63,7 +65,13 @@ def invitation(guests: str | None, port: int) -> dict[str, Any]:
     return {"guests": url, "code": [len(rows), path]}
 
 
-def serve(app: ASGIApp, bound: socket.socket) -> None:
-    """Serve until Ctrl-C."""
+def serve(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None]) -> None:
+    """Serve until Ctrl-C. `on_exit` ends the streams, which would keep the server waiting."""
+
+    class Server(uvicorn.Server):
+        async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+            on_exit()
+            await super().shutdown(sockets)
+
     config = uvicorn.Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False)
-    uvicorn.Server(config).run(sockets=[bound])
+    Server(config).run(sockets=[bound])

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Sequence
 
-from votesync_cli.commands import fault, nodes
+from votesync_cli.actions.faults import heal_faults, start_fault
+from votesync_cli.actions.services import act_on
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import POLL
 from votesync_cli.engines.readiness import leader
 from votesync_cli.errors import CommandFailed
-from votesync_cli.result import Said
+from votesync_cli.votes.text import nodes_text
 
-ASLEEP = 2.0  # seconds in which all nodes but the leader are frozen, which is longer than any of them waits for a leader
+SLOW_LINKS = ("delay", "all", "300ms")  # most of the span of the election timeouts
+SLOW_FOR = 2.5  # seconds: two or three elections
 ELECTION = 5.0  # seconds
 MOST_WORDS = 64
 
@@ -25,69 +27,58 @@ def carry_out(common: Common, verb: str, words: Sequence[str]) -> dict[str, str]
 
     Raises: VotesyncError.
     """
-    if verb not in ORDERS or len(words) > MOST_WORDS:
-        raise CommandFailed("The page asked for something that does not exist.", "Load it again.")
-    return {"text": ORDERS[verb](common, words)}
+    return {"text": _order(common, verb, words)}
 
 
-def _nodes(verb: str) -> Callable[[Common, Sequence[str]], str]:
-    def act(common: Common, words: Sequence[str]) -> str:
-        said: Iterable[Said] = getattr(nodes, verb)(common, list(words))
-        return ". ".join(one.text for one in said) + "."
-
-    return act
-
-
-def _links(kind: str, *amount: str) -> Callable[[Common, Sequence[str]], str]:
-    def act(common: Common, words: Sequence[str]) -> str:
-        for link in words:
-            fault.inject_fault(common, kind, [link.replace("-", "<->"), *amount], fault.How())
-        return f"Done: {kind} {', '.join(words)}{' by ' + amount[0] if amount else ''}."
-
-    return act
-
-
-def _skew(common: Common, words: Sequence[str]) -> str:
-    fault.inject_fault(common, "skew", [*words, "+10s"], fault.How())
-    return f"The clock of node {words[0]} is 10 seconds ahead."
-
-
-def _partition(common: Common, words: Sequence[str]) -> str:
-    """Cut a node off, or with `minority` the leader and as many others as are no majority."""
-    apart = list(words)
-    if apart == ["minority"]:
-        ids, first = standing(common)
-        others = [node for node in ids if node != first]
-        apart = [str(node) for node in (first, *others[: (len(ids) - 1) // 2 - 1])]
-    fault.inject_fault(common, "partition", [",".join(apart)], fault.How())
-    return f"Cut off: {', '.join(apart)}. The others cannot hear them."
+def _order(common: Common, verb: str, words: Sequence[str]) -> str:
+    match verb, words:
+        case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
+            return " ".join(f"{result.text}." for result in act_on(common, verb, words))
+        case "cut" | "delay", [_, *_] if len(words) <= MOST_WORDS:
+            for link in words:
+                start_fault(common, [verb, link.replace("-", "<->"), *(["100ms"] if verb == "delay" else [])])
+            return f"{'Cut' if verb == 'cut' else 'Slowed down'}: {', '.join(words)}."
+        case "skew", [node]:
+            start_fault(common, ["skew", node, "+10s"])
+            return f"The clock of node {node} is 10 seconds ahead."
+        case "partition", ["minority"]:
+            return _split_cluster(common)
+        case "partition", [node]:
+            start_fault(common, ["partition", node])
+            return f"Cut off node {node}."
+        case "heal", _:
+            heal_faults(common)
+            return "All faults are healed."
+        case "recover", _:
+            return _recover(common)
+        case "split-vote", _:
+            return _split_vote(common)
+    raise CommandFailed("The page asked for something that does not exist.", "Load it again.")
 
 
-def _heal(common: Common, _: Sequence[str]) -> str:
-    fault.heal(common)
-    return "All faults are healed."
+def _split_cluster(common: Common) -> str:
+    """Cut off the largest minority that includes the leader."""
+    ids, first = standing(common)
+    others = [node for node in ids if node != first]
+    minority = sorted([first, *others[: max(0, (len(ids) - 1) // 2 - 1)]])
+    start_fault(common, ["partition", ",".join(map(str, minority))])
+    return f"Cut off {nodes_text(minority)}."
 
 
-def _recover(common: Common, _: Sequence[str]) -> str:
-    """Start what is down, let go on what is frozen, heal what is broken."""
-    for verb in (nodes.unpause, nodes.start):
+def _recover(common: Common) -> str:
+    for verb in ("unpause", "start"):
         with contextlib.suppress(CommandFailed):  # there may be nothing to do
-            list(verb(common, ["all"]))
-    fault.heal(common)
+            list(act_on(common, verb, ["all"]))
+    heal_faults(common)
     return "All nodes run, and all faults are healed."
 
 
-def _split_vote(common: Common, _: Sequence[str]) -> str:
-    """All nodes but the leader sleep while it dies. They wake at the same moment, and each has waited too long."""
-    ids, first = standing(common)
-    others = [str(node) for node in ids if node != first]
-    list(nodes.pause(common, others))
-    try:
-        list(nodes.kill(common, [str(first)]))
-        time.sleep(ASLEEP)
-    finally:
-        list(nodes.unpause(common, others))
-    return f"Node {first} is dead, and all others stand for election at the same time."
+def _split_vote(common: Common) -> str:
+    """On slow links, several nodes stand for election before they hear of each other."""
+    _, first = standing(common)
+    start_fault(common, SLOW_LINKS, SLOW_FOR)
+    list(act_on(common, "kill", [str(first)]))
+    return f"Killed node {first} while all links are slow: several nodes will stand for election at once."
 
 
 def standing(common: Common) -> tuple[list[int], int]:
@@ -102,15 +93,3 @@ def standing(common: Common) -> tuple[list[int], int]:
                 raise CommandFailed("There is no leader now.", "Heal the cluster first.")
             time.sleep(POLL)
     return [node.node for node in found if node.state == "running"], first
-
-
-ORDERS: Mapping[str, Callable[[Common, Sequence[str]], str]] = {
-    **{verb: _nodes(verb) for verb in ("kill", "stop", "start", "pause", "unpause")},
-    "cut": _links("cut"),
-    "delay": _links("delay", "100ms"),
-    "skew": _skew,
-    "partition": _partition,
-    "heal": _heal,
-    "recover": _recover,
-    "split-vote": _split_vote,
-}

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import hashlib
 import json
+import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -91,6 +92,11 @@ class Pages:
             ]
         return Gate(Starlette(routes=routes, lifespan=self._living), self._guard)
 
+    def close(self) -> None:
+        """Tell all viewers that the page has ended."""
+        if self._hub is not None:
+            self._hub.close()
+
     @contextlib.asynccontextmanager
     async def _living(self, _: Starlette) -> AsyncIterator[None]:
         if self._hub is not None:
@@ -116,7 +122,7 @@ class Pages:
         body, refused = await self._order_in(request)
         if refused is not None or self._doings is None:
             return refused or _refusal("This page only shows a run.", 404)
-        words = [str(word) for word in body.get("words") or ()]
+        words = [str(word) for word in body["words"]] if isinstance(body.get("words"), list) else []
         return await _answered(self._doings.order, str(body.get("verb")), words)
 
     async def _lesson(self, request: Request) -> Response:
@@ -130,6 +136,8 @@ class Pages:
         text = body.get("text") if body is not None else None
         if not isinstance(text, str) or not text.strip() or self._doings is None:
             return _refusal("There is no text.", 400)
+        if re.search(r"[\x00-\x1f\ud800-\udfff]", text):
+            return _refusal("A message is one line of text.", 400)
         session = ""
         if not self._guard.may_act(request.headers):
             guest = request.client.host if request.client is not None else ""

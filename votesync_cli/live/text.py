@@ -39,8 +39,8 @@ class SharedText:
         blocks = tuple(replace(block, line=block.line + self._lines) for block in found.blocks)
         return replace(found, ordinal=found.ordinal + self._rounds, blocks=blocks)
 
-    def between(self, start: int, end: int) -> list[Entry]:
-        """The messages between two offsets; none while they are not in this file."""
+    def between(self, start: int, end: int, keep: str | None = None) -> list[Entry]:
+        """The messages between two offsets; none while they are not in this file. For `keep`, see `entries`."""
         try:
             with self._path.open("rb") as stream:
                 if start < self._position:  # a file that was begun anew
@@ -48,8 +48,8 @@ class SharedText:
                 stream.seek(self._position)
                 while self._position < start and (piece := stream.read(min(_PIECE, start - self._position))):
                     self._position, self._lines = self._position + len(piece), self._lines + piece.count(b"\n")
-                text = stream.read(min(end - start, MOST_BYTES)) if self._position == start else b""
+                text = stream.read(end - start if keep else min(end - start, MOST_BYTES)) if self._position == start else b""
         except OSError:  # a copy that is being rebuilt
             return []
         found = next(rounds_in(io.BytesIO(text)), None)
-        return entries(self._placed(found)) if found is not None else []
+        return entries(self._placed(found), keep) if found is not None else []

@@ -75,7 +75,7 @@ def live(
             pages = after.enter_context(_running(common, guard, network.invitation(guests, number)))
             own += f"#key={guard.key}"
         _announce(common, own, f"http://{guests}:{number}/" if guests else "", opened=open_)
-        network.serve(pages.app(), bound)
+        network.serve(pages.app(), bound, pages.close)
     return 0
 
 
@@ -108,13 +108,13 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
     project = read_project(common)
     with open_engine(common, project) as engine:
         running_nodes(engine, project)
-        chronicle = Chronicle(SharedText(project.output).between)
+        chronicle = Chronicle(SharedText(project.output).between, [node.id for node in project.nodes])
         hub = Hub(chronicle)
         votes, proof = Votes(engine, project, chronicle, hub.on_news), Proof(common, project, hub.on_verdict)
         lesson = Lesson(common, lambda: orders.standing(common), hub.on_lesson)
         doings = Doings(
             lambda verb, words: orders.carry_out(common, verb, words),
-            lambda session, text: _write(common, session, text),
+            lambda session, text: _write(common, votes, session, text),
             lesson.order,
         )
         for thread in (votes, proof):
@@ -137,16 +137,18 @@ def _start(common: Common) -> None:
     up(common, ClusterOptions())
 
 
-def _write(common: Common, session: str, text: str) -> dict[str, Any]:
-    """Append a message; its round and its place in the file.
+def _write(common: Common, votes: Votes, session: str, text: str) -> dict[str, Any]:
+    """Append a message; its round, its place in the file, and the row of that round.
 
     Raises: CommandFailed.
     """
+    since = time.time()
     done = command.run(common, ["send", "--json", "--timeout", "15", *(["--session", session] if session else []), "--", text])
     answers = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
     if answers and answers[0].get("ok"):
-        return {"round": answers[0].get("round"), "offset": answers[0].get("offset")}
-    why = answers[0].get("error") if answers else done.stderr.strip().splitlines()[:1]
+        number, offset = answers[0].get("round"), answers[0].get("offset")
+        return {"round": number, "offset": offset, "rows": votes.rows_of_message(number, text, since) if number else []}
+    why = answers[0].get("error") if answers else done.stderr.strip().partition("\n")[0].rstrip(".")
     raise CommandFailed(f"Not written: {why or 'no node answered'}.", "")
 
 

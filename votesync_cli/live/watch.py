@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.protocol import votelog
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import whole_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.live import command
 from votesync_cli.live.chronicle import Chronicle, News
@@ -23,12 +27,12 @@ from votesync_cli.runs import recorder, store
 from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
-from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votes.sampling import Sampler, between_rounds, mentions_round
 
 STEP = 0.25  # seconds between two looks at what the logs say
 PAST = 200  # rounds of the past that the page begins with
 SHOWN = 12.0  # rounds a second that are shown at most: nobody can see more
-AGAIN = 15  # the file is checked again after this many times as long as the last check took,
+AGAIN = 15  # the file is checked again after this many times the processor time of the last check,
 LEAST = 3.0  # but not sooner than after so many seconds
 
 
@@ -47,7 +51,11 @@ class Votes(threading.Thread):
         if sys.platform == "linux":  # where this applies to the calling thread only
             platform.let_others_go_first(NICE)
         sampler, reader = Sampler(above=2 * SHOWN, shown=SHOWN), LogReader()
-        logs = LogFollower(self._engine, self._project, sampler, start_of_last_rounds(self._engine, self._project, PAST))
+        since = start_of_last_rounds(self._engine, self._project, PAST)
+        for node in self._project.nodes if since else ():
+            with contextlib.suppress(VotesyncError):  # a node on a host that is off
+                self._read_past(node.name, reader, since)
+        logs = LogFollower(self._engine, self._project, sampler, since)
         while not self.is_over.is_set():
             with contextlib.suppress(VotesyncError):  # the engine may be back for the next attempt
                 for line in logs.lines(STEP):
@@ -59,6 +67,25 @@ class Votes(threading.Thread):
                 self._chronicle.wrote(self._text.closed(), now_mono())
             self._tell(self._chronicle.take(time.monotonic()))
 
+    def _read_past(self, name: str, reader: LogReader, until: float) -> None:
+        """Elections, faults and deaths before the first round that is shown: they may still be in effect."""
+        for line in between_rounds(whole_log(self._engine, self._project, name)):
+            if (row := votelog.decode(line)) is not None and row["ts"] >= until:
+                return
+            if (event := reader.read(line)) is not None:
+                self._chronicle.hear(event, is_past=True)
+
+    def rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
+        """The row of the round that has this message, which the sample of a busy cluster would leave out. For any thread."""
+        project = self._project
+        try:
+            logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
+            lines = [line.line for line in logs if mentions_round(line.line, number)]
+        except VotesyncError:  # the message is written all the same
+            return []
+        events = list(filter(None, map(LogReader().read, lines)))
+        return self._chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))
+
     def _read_deeds(self) -> None:
         run = recorder.current(self._project)
         path = run.path / store.DEEDS if run is not None else None
@@ -69,7 +96,7 @@ class Votes(threading.Thread):
 
 
 class Proof(threading.Thread):
-    """Checks the file again whenever it has grown, until `is_over`: in a process of its own, so that the page stays smooth."""
+    """Checks the file again whenever it has changed, until `is_over`: in a process of its own, to keep the page smooth."""
 
     def __init__(self, common: Common, project: ComposeProject, tell: Callable[[Sequence[Mapping[str, Any]]], None]) -> None:
         super().__init__(name="proof", daemon=True)
@@ -78,14 +105,20 @@ class Proof(threading.Thread):
 
     def run(self) -> None:
         """Hand over the rows of each verdict."""
-        checked = 0
+        checked = (0, 0)
         while not self.is_over.wait(0.5):
             output = self._project.output
-            size = output.stat().st_size if output.exists() else 0
-            if size in (0, checked):
+            state = (output.stat().st_size, output.stat().st_mtime_ns) if output.exists() else (0, 0)
+            if state == checked or not (state[0] or checked[0]):
                 continue
-            began, checked = time.monotonic(), size
+            began, checked = _effort(), state
             done = command.run(self._common, ["verify", "--json"], nice=2 * NICE)
             if rows := [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]:
                 self._tell(rows)
-            self.is_over.wait(max(LEAST, AGAIN * (time.monotonic() - began)))
+            self.is_over.wait(max(LEAST, AGAIN * (_effort() - began)))
+
+
+def _effort() -> float:
+    """Processor seconds of this process's children, which waiting on a busy machine does not add to. Windows counts none."""
+    times = os.times()
+    return times.children_user + times.children_system if platform.IS_POSIX else time.monotonic()

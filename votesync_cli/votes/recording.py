@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
-from votesync_cli.votes.events import Ballot, Event, LogReader, Start
+from votesync_cli.votes.events import Ballot, Event, LogReader, Members, Start
 from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
 
 SAME_CLOCK = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
@@ -67,12 +67,14 @@ class Recording:
     paused: list[tuple[int, int, int]] = field(default_factory=list)
     traces: dict[int, RoundTrace] = field(default_factory=dict)
     rounds: list[RoundView] = field(default_factory=list)
+    members: Sequence[int] = ()  # nodes that count even if they logged nothing
 
     @property
     def nodes(self) -> tuple[int, ...]:
         """All nodes that logged something or are known from the size of the cluster."""
         counted = (node for event in self.events if isinstance(event, Start) for node in event.members)
-        return tuple(sorted({*counted, *(event.node for event in self.events)}))
+        added = (node for event in self.events if isinstance(event, Members) for node in (*event.voters, *event.learners))
+        return tuple(sorted({*self.members, *added, *counted, *(event.node for event in self.events)}))
 
     @property
     def sessions(self) -> tuple[str, ...]:
@@ -102,9 +104,9 @@ def read_recording(logs: Iterable[Iterable[str | bytes]], histories: Iterable[It
     return out
 
 
-def from_events(events: Sequence[Event], base: int | None = None) -> Recording:
-    """What `read_recording` makes of the vote logs alone; those of each node have to be in order. `base`: see `Recording`."""
-    out = Recording()
+def from_events(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
+    """What `read_recording` makes of the vote logs alone; those of each node have to be in order."""
+    out = Recording(members=members)
     if events:
         out.base = _base(events) if base is None else base
         newest = max(event.before.cluster for event in events)

@@ -87,8 +87,43 @@ def test_a_line_across_links_cuts_them(page: Page, cluster: Cluster) -> None:
     expect(page.locator("#ring .link.cut")).to_have_count(0, timeout=PATIENCE)
 
 
+@pytest.mark.long
+def test_a_node_that_is_cut_off_keeps_its_term_and_its_log(page, cluster):
+    page.locator("text=Split the cluster").click()
+    expect(page.locator("#say")).to_contain_text("The network is split", timeout=PATIENCE)
+    expect(page.locator("#say")).to_contain_text("and leads term", timeout=PATIENCE)
+    leader = int(page.locator("#ring .node.leading").get_attribute("data-node"))
+    cluster.send("Without the old leader", node=leader)
+    expect(page.locator("#entries")).to_contain_text("Without the old leader", timeout=PATIENCE)
+    alone = int(page.locator("#ring .node", has_text="waits for a leader").get_attribute("data-node"))
+    nodes = page.evaluate("votesync.player.look.nodes")
+    assert nodes[alone]["term"] < nodes[leader]["term"]
+    assert nodes[alone]["last"] < nodes[leader]["last"]
+    page.locator("#orders >> text=Heal").click()
+    expect(page.locator("#ring .link.cut")).to_have_count(0, timeout=PATIENCE)
+
+
+def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page):
+    for choice, frozen in (("Freeze it", 1), ("Resume it", 0)):
+        page.locator("[data-node='1']").press("Enter")
+        page.locator(f"#menu >> text={choice}").press("Enter")
+        expect(page.locator("#ring .node.frozen")).to_have_count(frozen, timeout=PATIENCE)
+    page.locator("[data-link='0-1']").press("Enter")
+    expect(page.locator("#menu")).to_contain_text("The link 0–1")
+
+
+def test_a_lesson_has_a_caption_for_each_step(page):
+    page.locator("#orders >> text=Lessons").click()
+    expect(page.locator("#menu button")).to_have_count(6)
+    page.locator("#menu button").first.click()
+    page.get_by_role("button", name="Do it").click()
+    expect(page.locator("#lesson")).to_contain_text("Look:", timeout=PATIENCE)
+    page.get_by_role("button", name="End", exact=True).click()
+    expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
+
+
 def test_guests_watch_and_write_but_break_nothing(open_page: Open, server: dict[str, str]) -> None:
-    page = open_page(server["guests"], 390, 844)
+    page = open_page(server["url"].partition("#")[0], 390, 844)
     expect(page.locator("#write")).to_be_visible(timeout=PATIENCE)
     expect(page.locator("#orders")).to_be_hidden()
     page.fill("#text", "From the last row")
@@ -98,3 +133,12 @@ def test_guests_watch_and_write_but_break_nothing(open_page: Open, server: dict[
         'fetch(\'act\', { method: \'POST\', body: \'{"verb": "kill", "words": ["leader"]}\' }).then((answer) => answer.status)'
     )
     assert status == 403
+
+
+@pytest.mark.long
+def test_a_damaged_file_turns_the_proof_red_although_it_has_not_grown(page, cluster):
+    expect(page.locator("#proof")).to_contain_text("✓", timeout=PATIENCE)
+    for byte, sign in ((b"X", "✗ framing"), (b"C", "✓")):
+        with cluster.output.open("r+b") as file:
+            file.write(byte)
+        expect(page.locator("#proof")).to_contain_text(sign, timeout=PATIENCE)

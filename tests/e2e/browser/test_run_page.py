@@ -25,7 +25,9 @@ def go_to(page: Page, index: int, share: float = 0.0) -> None:
         " votesync.player.goTo(round, share * votesync.filmOf(round).length); }",
         [index, share],
     )
-    page.wait_for_function("([index]) => document.body.dataset.round === String(index)", arg=[index])
+    page.wait_for_function(
+        "([index]) => document.body.dataset.round === String(index) && !votesync.player.isAsked", arg=[index]
+    )
 
 
 def test_a_round_is_told_from_its_ballot_to_the_file(open_page: Open, made: Path) -> None:
@@ -38,7 +40,7 @@ def test_a_round_is_told_from_its_ballot_to_the_file(open_page: Open, made: Path
     assert told[0] == "Three messages have come in. Node 0 collects them for round 2."
     assert told[1] == "Node 0 proposes round 2 with three messages, and asks everybody for a vote."
     assert "Three of five have it on disk: round 2 is decided." in told
-    writers = [text for text in told if "may write now" in text]
+    writers = told[-4:-1]
     assert writers == ["Only node 1 may write now.", "Only node 0 may write now.", "Only node 3 may write now."]
     assert told[-1] == "Round 2 is in the file, for good."
 
@@ -95,6 +97,7 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page: Open, made: Path
     expect(page.locator("#proof")).to_have_class("broken")
     expect(page.locator("#proof")).to_contain_text("order: its time is less")
     expect(page.locator("#detail")).to_contain_text("A promise is broken")
+    expect(page.locator("#detail pre")).to_contain_text("line 13\nContainer 3")
     assert shown(page).startswith("A promise is broken: its time is less")
     assert page.evaluate("votesync.player.scene.round") == 4
 
@@ -106,24 +109,25 @@ def test_without_a_verdict_it_does_not_claim_success(open_page: Open, tmp_path: 
 
 def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page: Open, tmp_path: Path) -> None:
     maker = RunMaker()
-    for number in range(400):
+    for number in range(100):
         maker.round(maker.send(str(number % 5), number % 5), maker.send(str((number + 2) % 5), (number + 2) % 5))
+        maker.now += 1_000_000
     page = open_page(make_page(tmp_path, maker).as_uri())
     page.keyboard.press("l")
     page.locator("#fit").click()
-    page.wait_for_function("votesync.lanes.drawn.rounds === 400")
+    page.wait_for_function("votesync.lanes.drawn.rounds === 100")
     assert page.evaluate("votesync.lanes.drawn.arrows") == 0
-    page.locator("#number").fill("200")
+    page.locator("#number").fill("50")
     page.locator("#number").press("Enter")
     page.wait_for_function("votesync.lanes.drawn.arrows >= 10")
-    assert page.evaluate("document.body.dataset.round") == "200"
-    assert "Round 200" in page.locator("#detail").inner_text()
+    assert page.evaluate("document.body.dataset.round") == "50"
+    assert "Round 50" in page.locator("#detail").inner_text()
     before = page.evaluate("votesync.lanes.drawn.arrows")
     page.locator("#groups >> text=votes").click()
     page.wait_for_function("(before) => votesync.lanes.drawn.arrows < before", arg=before)
     page.locator("#number").fill("999")
     page.locator("#number").press("Enter")
-    assert "rounds 2 to 401" in page.evaluate("document.getElementById('number').validationMessage")
+    assert "rounds 2 to 101" in page.evaluate("document.getElementById('number').validationMessage")
 
 
 def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_page: Open, tmp_path: Path) -> None:

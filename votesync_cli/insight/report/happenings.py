@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.insight.timeline.diagram import STATES, Band
-from votesync_cli.votes.events import Event, Fault, Happening, Heal, PeerDown, Vote
+from votesync_cli.insight.timing import bursts
+from votesync_cli.votes.events import Event, Fault, Happening, Heal, Vote
 from votesync_cli.votes.recording import Deed
 from votesync_cli.votes.text import nodes_text
 from votesync_cli.votes.wording import faults_phrase, fold, mood, sentence
@@ -48,7 +49,7 @@ def by_hand(deeds: Iterable[Deed], base: int | None) -> Iterator[News]:
 def events(found: Iterable[Event]) -> list[News]:
     """All events worth telling. What several nodes log at about the same time is combined."""
     out: list[News] = []
-    for group in _groups(event for event in found if _is_news(event)):
+    for group in bursts(filter(_is_news, found), TOGETHER):
         out += _faults([event for event in group if isinstance(event, Fault | Heal)])
         out += [
             News(vote.t, "refusal", "bad", f"node {vote.node} voted no on round {vote.round}: {vote.reason}")
@@ -64,16 +65,6 @@ def _is_news(event: Event) -> bool:
     return not event.ok if isinstance(event, Vote) else isinstance(event, Happening) and not event.is_minor
 
 
-def _groups(found: Iterable[Event]) -> Iterator[list[Event]]:
-    group: list[Event] = []
-    for event in found:
-        if group and event.t - group[-1].t > TOGETHER:
-            yield group
-            group = []
-        group.append(event)
-    yield group
-
-
 def _faults(found: Sequence[Fault | Heal]) -> Iterator[News]:
     """Combine the same fault at several nodes."""
     same: dict[tuple[str, str], list[Fault | Heal]] = {}
@@ -86,14 +77,11 @@ def _faults(found: Sequence[Fault | Heal]) -> Iterator[News]:
         yield News(first.t, kind, mood(first), f"{nodes_text(nodes)}: {what}")
 
 
-def stretches(bands: Iterable[Band], nodes: Sequence[int], found: Iterable[Event]) -> list[Stretch]:
+def stretches(bands: Iterable[Band], nodes: Sequence[int]) -> list[Stretch]:
     """Combine bands of one kind that begin and end at about the same time."""
-    lost: dict[int, list[int]] = {}
-    for event in found:
-        if isinstance(event, PeerDown):
-            lost.setdefault(event.peer, []).append(event.t)
     out: list[Stretch] = []
-    for one in sorted((_single(band, nodes[band.lane], lost) for band in bands), key=lambda one: (one.kind, one.start)):
+    for band in sorted(bands, key=lambda band: (band.kind, band.start)):
+        one = Stretch(band.start, band.end, band.kind, (nodes[band.lane],))
         last = out[-1] if out else None
         if last is not None and last.kind == one.kind and _are_one(last, one):
             together = tuple(sorted({*last.nodes, *one.nodes}))
@@ -105,9 +93,3 @@ def stretches(bands: Iterable[Band], nodes: Sequence[int], found: Iterable[Event
 
 def _are_one(one: Stretch, other: Stretch) -> bool:
     return abs(one.start - other.start) <= TOGETHER and abs(one.end - other.end) <= TOGETHER
-
-
-def _single(band: Band, node: int, lost: Mapping[int, Sequence[int]]) -> Stretch:
-    """Convert a band. An idle node logs nothing, so it is down only from when another node lost it, if that is logged."""
-    known = [t for t in lost.get(node, ()) if band.kind == "down" and band.start <= t <= band.end]
-    return Stretch(min(known, default=band.start), band.end, band.kind, (node,))

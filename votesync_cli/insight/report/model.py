@@ -130,7 +130,7 @@ def report(material: Material) -> RunReport:
     found.paused = pauses(material.deeds, base, end)
     happened = sorted([*events(found.events), *by_hand(material.deeds, base)], key=lambda event: event.t)
     last = max((event.t for event in found.events if isinstance(event, Start | Leader)), default=0)
-    troubles = stretches(whole_bands(found), found.nodes, found.events)
+    troubles = stretches(whole_bands(found), found.nodes)
     broken = [one for one in troubles if one.kind != "down" or one.start <= max(busy[1], last)]  # `votesync down` is no fault
     deeds = [(deed.at(base), deed) for deed in material.deeds]
     return RunReport(

@@ -177,15 +177,26 @@ def timeline(found: Recording, choice: Choice = EVERYTHING) -> Timeline:
     return out
 
 
-def live_picture(found: Recording, chosen: Mapping[int, RoundTrace], zero: int) -> Timeline:
-    """Some rounds of a run that goes on, and all that happened between the rounds since `zero`."""
-    return _Drawing(found, EVERYTHING, zero, max((event.t for event in found.events), default=zero)).draw(chosen)
+def live_picture(found: Recording, chosen: Mapping[int, RoundTrace], zero: int, end: int) -> Timeline:
+    """Some rounds of a run that goes on, and all that happened between the rounds from `zero` to `end`."""
+    return _Drawing(found, EVERYTHING, zero, end).draw(chosen)
+
+
+def noticed_bands(picture: Timeline) -> list[Band]:
+    """The bands. An idle node logs nothing, so here it is down only from when another node lost it, if that is logged."""
+    lost = [(str(mark.event.peer), mark.t) for mark in picture.marks if isinstance(mark.event, PeerDown)]
+
+    def noticed(band: Band) -> Band:
+        times = (t for peer, t in lost if peer == picture.lanes[band.lane].name and band.start <= t <= band.end)
+        return band._replace(start=min(times, default=band.start))
+
+    return [noticed(band) if band.kind == "down" else band for band in picture.bands]
 
 
 def whole_bands(found: Recording) -> list[Band]:
-    """The bands of the whole run, with times on the axis of the run."""
+    """The `noticed_bands` of the whole run, with times on the axis of the run."""
     picture = timeline(found, Choice(last=0))  # no round has this number
-    return [band._replace(start=band.start + picture.zero, end=band.end + picture.zero) for band in picture.bands]
+    return [band._replace(start=band.start + picture.zero, end=band.end + picture.zero) for band in noticed_bands(picture)]
 
 
 def _window(found: Recording, chosen: Mapping[int, RoundTrace], choice: Choice) -> tuple[int, int]:
@@ -330,10 +341,13 @@ class _Drawing:
                     lost[event.peer] = event.t
             last[event.node] = event
         left = [self._fault(faults, self._end) for faults in at_work.values()]
-        left += [self._down(e, self._end) for e in last.values() if isinstance(e, Stop) or lost.get(e.node, -1) >= e.t]
+        frozen = {node for _, until, node in self._found.paused if until >= self._end}  # others lose those, too
+        gone = [e for e in last.values() if isinstance(e, Stop) or (lost.get(e.node, -1) >= e.t and e.node not in frozen)]
+        left += [self._down(event, self._end) for event in gone]
         yield from (band and band._replace(is_open=True) for band in left)
         for since, until, node in self._found.paused:
-            yield self._band(node, since, until, "paused", f"node {node} was paused manually")
+            band = self._band(node, since, until, "paused", f"node {node} was paused manually")
+            yield band and band._replace(is_open=until >= self._end)
 
     def _fault(self, faults: Sequence[Fault], until: int) -> Band | None:
         """Simultaneous faults of one kind at a node."""

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
 from typing import NamedTuple
 
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Band, Timeline
+from msgspec import structs
+
+from votesync_cli.insight.timeline.diagram import Arrow, Band, Timeline, noticed_bands
+from votesync_cli.insight.timing import bursts
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
+from votesync_cli.votes.faults import FaultRule
 from votesync_cli.votes.text import nodes_text
-from votesync_cli.votes.wording import fold, sentence
+from votesync_cli.votes.wording import Folded, fold, sentence
 
 TOGETHER = 200_000  # microseconds within which several nodes log one and the same thing
 
@@ -33,7 +36,7 @@ class Moment(NamedTuple):
 def moments(picture: Timeline) -> list[Moment]:
     """The moments of a picture, by time."""
     happened = [mark.event for mark in picture.marks if isinstance(mark.event, Happening) and mark.round is None]
-    found = [*_elections(picture), *_states(picture.bands), *_others(happened, picture)]
+    found = [*_elections(picture), *_states(noticed_bands(picture)), *_others(happened, picture)]
     return sorted(found, key=lambda moment: moment.t)
 
 
@@ -53,7 +56,8 @@ def _elections(picture: Timeline) -> Iterator[Moment]:
         nodes = [won] if won is not None else stood
         last = (won or stood[-1]).t - picture.zero + TOGETHER  # a node that is started later follows this leader, too
         arrows = tuple(arrow for arrow in picture.arrows if arrow.arrives <= last and _term_of(arrow, picture) == term)
-        text = sentence(*fold([won])) if won else f"{nodes_text([event.node for event in stood])} got no majority of the votes"
+        losers = nodes_text(sorted(event.node for event in stood))
+        text = sentence(*fold([won])) if won else f"{losers} stood for term {term}, but nobody got a majority"
         ends = [arrow.arrives for arrow in arrows] or [first.t - picture.zero]
         yield Moment(
             first.t - picture.zero, max(ends), "election", tuple(lane[str(event.node)] for event in nodes), term, text, arrows
@@ -68,32 +72,38 @@ def _term_of(arrow: Arrow, picture: Timeline) -> int | None:
 def _states(bands: Iterable[Band]) -> Iterator[Moment]:
     """Nodes that went down or were paused, and came back."""
     for band in bands:
-        if band.kind in STATES:
-            name = f"node {band.lane}"
-            if band.kind == "down":
-                yield Moment(band.start, band.start, "down", (band.lane,), 0, f"{name} is down")
-            else:
-                yield Moment(band.start, band.start, "paused", (band.lane,), 0, f"{name} is frozen: it runs, but does nothing")
-                yield Moment(band.end, band.end, "resumed", (band.lane,), 0, f"{name} goes on, and knows of no pause")
+        name, lanes = f"node {band.lane}", (band.lane,)
+        if band.kind == "down":
+            yield Moment(band.start, band.start, "down", lanes, 0, f"{name} is down")
+        elif band.kind == "paused":
+            yield Moment(band.start, band.start, "paused", lanes, 0, f"{name} is frozen: it runs, but does nothing")
+            if not band.is_open:
+                yield Moment(band.end, band.end, "resumed", lanes, 0, f"{name} resumes, unaware of the pause")
 
 
 def _others(happened: Sequence[Happening], picture: Timeline) -> Iterator[Moment]:
     """All else; what several nodes logged at about the same time is one moment."""
     lane = {name.name: number for number, name in enumerate(picture.lanes[: picture.nodes])}
     told = [event for event in happened if not isinstance(event, _OF_ELECTIONS | _ROUTINE | events.Stop) and not event.is_minor]
-    for _, group in groupby(_numbered(told), key=lambda item: item[0]):
-        together = [event for _, event in group]
-        for folded in fold(together):
+    for together in bursts(told, TOGETHER):
+        for folded in fold(structs.replace(event, term=together[0].term) for event in together):  # terms differ in a split
             event = folded.happening
             kind = {"start": "up", "fault": "fault", "heal": "heal"}.get(event.kind, "note")
             t, end = event.t - picture.zero, together[-1].t - picture.zero
-            yield Moment(t, end, kind, tuple(lane[str(node)] for node in folded.nodes), event.term, sentence(folded))
+            yield Moment(t, end, kind, tuple(lane[str(node)] for node in folded.nodes), event.term, _caption(folded))
 
 
-def _numbered(told: Iterable[Happening]) -> Iterator[tuple[int, Happening]]:
-    """Number the groups of events that are close in time."""
-    number, last = 0, -TOGETHER
-    for event in told:
-        number += event.t - last > TOGETHER
-        last = event.t
-        yield number, event
+def _caption(folded: Folded) -> str:
+    """The faults that the page offers, in words for a class; everything else as `tail` has it."""
+    match folded.happening:
+        case events.Fault(detail=FaultRule(kind="partition", groups=groups)):
+            return f"the network is split: {' | '.join(map(nodes_text, groups))}"
+        case events.Fault(detail=FaultRule(kind="cut" | "delay") as rule) if rule.sources and rule.targets:
+            between = f"from {nodes_text(rule.sources)} to {nodes_text(rule.targets)}"
+            between = f"between {nodes_text(rule.sources)}" if rule.sources == rule.targets else between
+            return f"messages {between} {'are lost' if rule.kind == 'cut' else f'take {rule.amount_text} longer'}"
+        case events.Fault(detail=FaultRule(kind="skew") as rule):
+            return f"the clock of {nodes_text(folded.nodes)} is off by {rule.amount_text}"
+        case events.Heal(fault=fault):
+            return f"the {fault} at {nodes_text(folded.nodes)} is healed"
+    return sentence(folded)

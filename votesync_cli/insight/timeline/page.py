@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Timeline
+from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Timeline, noticed_bands
 from votesync_cli.insight.timeline.moments import moments
 from votesync_cli.result import plural
 from votesync_cli.votes.blocks import FileRound
@@ -36,9 +36,10 @@ class Entry(NamedTuple):
     text: str
 
 
-def entries(found: FileRound) -> list[Entry]:
-    """The messages of a round, as the page shows them."""
-    return [Entry(block.line, block.node, block.session, block.text[:MOST_TEXT]) for block in found.blocks[:MOST_LINES]]
+def entries(found: FileRound, keep: str | None = None) -> list[Entry]:
+    """The first messages of a round, and one with the text to `keep` wherever it is."""
+    blocks = [*found.blocks[:MOST_LINES], *[block for block in found.blocks[MOST_LINES:] if block.text == keep][:1]]
+    return [Entry(block.line, block.node, block.session, block.text[:MOST_TEXT]) for block in blocks]
 
 
 def run_data(
@@ -93,7 +94,7 @@ def between(picture: Timeline) -> dict[str, Any]:
             for moment in moments(picture)
         ],
         "marks": [[m.t, m.lane, m.kind, m.term, m.text] for m in picture.marks if m.round is None],
-        "bands": [[b.lane, b.start, b.end - b.start, b.kind, b.text, b.links, int(b.is_open)] for b in picture.bands],
+        "bands": [[b.lane, b.start, b.end - b.start, b.kind, b.text, b.links, int(b.is_open)] for b in noticed_bands(picture)],
     }
 
 
@@ -114,9 +115,15 @@ def proof(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
         return None
     if broken := next((row for row in rows if row.get("status") == "FAIL"), None):
         shown = broken.get("counterexample") or {}
-        return {"verdict": "FAIL", "text": f"{broken['rule']}: {shown.get('what') or broken['detail']}", "rules": rules}
-    is_told = any(rule == "no-loss" and status == "PASS" for status, rule, _ in rules)
-    text = f"{plural(verdict.get('blocks', 0), 'confirmed message' if is_told else 'message')}, each in the file once"
+        text = f"{broken['rule']}: {shown.get('what') or broken['detail']}"
+        quotes = [
+            (f"{place.get('source', 'line')} {place.get('line') or ''}", place["text"]) for place in shown.get("places", ())
+        ]
+        return {"verdict": "FAIL", "text": text, "rules": rules, "quotes": quotes}
+    if any(rule == "no-loss" and status == "PASS" for status, rule, _ in rules):
+        text = f"{plural(verdict.get('blocks', 0), 'confirmed message')}, each in the file once"
+    else:
+        text = f"{plural(verdict.get('blocks', 0), 'message')}; no rule that could be checked is broken"
     return {"verdict": "PASS", "text": text, "rules": rules}
 
 
