@@ -21,7 +21,7 @@ from tests.waiting import LIMIT
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.runs.following import LogThread
-from votesync_cli.views.follow import LastRounds, Show, follow, read_all
+from votesync_cli.views.follow import LastRounds, Show, follow_logs, read_all
 from votesync_cli.views.terminal import reader_is_gone
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -110,14 +110,14 @@ def test_following_shows_rounds_before_the_logs_end() -> None:
 
     watcher = threading.Thread(target=watch)
     watcher.start()
-    assert follow(lines(), show_to(kept), Sampler(), sample=True) == 0
+    assert follow_logs(lines(), show_to(kept), Sampler(), sample=True) == 0
     watcher.join(LIMIT)
     assert kept.rounds() == [2, 3, 4]
 
 
 def test_the_last_rounds_of_a_finished_run_are_shown() -> None:
     kept = Kept()
-    assert follow(iter(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
+    assert follow_logs(iter(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
     assert kept.rounds() == [6, 7]
 
 
@@ -127,7 +127,7 @@ def test_an_engine_failure_is_reported() -> None:
         raise EnvironmentFault("The engine went away.", "Start it again.")
 
     with pytest.raises(EnvironmentFault, match="went away"):
-        follow(lines(), show_to(Kept()), Sampler(), sample=True)
+        follow_logs(lines(), show_to(Kept()), Sampler(), sample=True)
 
 
 def test_an_endless_stream_of_lines_does_not_block_the_output() -> None:
@@ -156,7 +156,7 @@ import json, sys, threading
 from tests.component.test_follow import made
 from votesync_cli import verbs
 from votesync_cli.common import Common
-from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow
+from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from tests.waiting import LIMIT
@@ -166,7 +166,8 @@ def lines():
     threading.Event().wait()
 
 def verb(common):
-    return follow(lines(), Show(VoteStream(range(3)), Selection(), JsonOutput(), LastRounds(None)), Sampler(), sample=False)
+    return follow_logs(lines(), Show(VoteStream(range(3)), Selection(), JsonOutput(), LastRounds(None)),
+    Sampler(), sample=False)
 
 sys.exit(verbs._run(verb, Common(), {}))
 """

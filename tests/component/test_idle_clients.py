@@ -15,7 +15,7 @@ from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.project.compose_file import ComposeProject, parse, render
 from votesync_cli.project.spec import ClusterSpec
-from votesync_cli.views.follow import follow
+from votesync_cli.views.follow import follow_logs
 from votesync_cli.votes.sampling import Sampler
 
 
@@ -59,6 +59,6 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys: pytest.C
         return "All have finished."
 
     kept = Kept()
-    assert follow(lines(), show_to(kept), Sampler(), sample=True, why_quiet=why) == 0
+    assert follow_logs(lines(), show_to(kept), Sampler(), sample=True, why_quiet=why) == 0
     assert kept.rounds() == [2, 3, 4, 5]
     assert capsys.readouterr().err == "All have finished.\n" * 2

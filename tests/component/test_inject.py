@@ -20,7 +20,7 @@ def lab(project: ComposeProject) -> MemoryEngine:
 
 
 def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
-    return inject.start(lab, project, words, None, None).page
+    return inject.inject_into(lab, project, words, None, None).page
 
 
 def test_a_new_partition_replaces_the_previous_one(lab: MemoryEngine, project: ComposeProject) -> None:
@@ -30,7 +30,7 @@ def test_a_new_partition_replaces_the_previous_one(lab: MemoryEngine, project: C
     assert [lab.reached(project, node) for node in (0, 3)] == [{1, 2, 4}, set()]
     assert shown[1] == "  node 3: no majority"
     assert shown[2].endswith("node 4: majority")
-    rows = inject.listed(lab, project).rows
+    rows = inject.active_faults(lab, project).rows
     assert {tuple(row["from"]) for row in rows} == {(3,), (0, 1, 2, 4)}
 
 
@@ -52,11 +52,11 @@ def test_a_partition_without_a_majority_is_a_warning(lab: MemoryEngine, project:
 def test_healing_some_kinds_leaves_the_others(lab: MemoryEngine, project: ComposeProject) -> None:
     fault(lab, project, "delay", "1", "80ms")
     fault(lab, project, "cut", "0:1")
-    assert inject.heal(lab, project, ["cut"]).page == ("Healed cut.",)
-    assert {row["kind"] for row in inject.listed(lab, project).rows} == {"delay"}
-    assert inject.heal(lab, project, []).page == ("Healed all faults.",)
-    assert inject.listed(lab, project).page == ["No active faults."]
-    assert inject.heal(lab, project, []).changed is False
+    assert inject.heal_nodes(lab, project, ["cut"]).page == ("Healed cut.",)
+    assert {row["kind"] for row in inject.active_faults(lab, project).rows} == {"delay"}
+    assert inject.heal_nodes(lab, project, []).page == ("Healed all faults.",)
+    assert inject.active_faults(lab, project).page == ["No active faults."]
+    assert inject.heal_nodes(lab, project, []).changed is False
 
 
 def test_without_fault_injection_no_node_is_contacted(tmp_path: Path, lab: MemoryEngine) -> None:

@@ -19,7 +19,7 @@ from tests.component.memory_engine import MemoryEngine
 from votesync_cli.actions.draft import drafted
 from votesync_cli.actions.faults import record_fault
 from votesync_cli.actions.start import as_it_ran
-from votesync_cli.chaos.inject import FaultDone, heal
+from votesync_cli.chaos.inject import FaultDone, heal_nodes
 from votesync_cli.commands.down import stop_all
 from votesync_cli.common import Common
 from votesync_cli.engines.base import LogLine
@@ -149,7 +149,7 @@ def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: P
 
 def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: Engine) -> None:
     opened = recorder.opened(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
-    for done in (FaultDone("cut 0 -> 1", (0,), {}), heal(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
+    for done in (FaultDone("cut 0 -> 1", (0,), {}), heal_nodes(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
         record_fault(lab, done)
     noted = [json.loads(line)["what"] for line in (opened.path / "faults.jsonl").read_text().splitlines()]
     assert noted == ["cut 0 -> 1"]
@@ -167,7 +167,7 @@ def test_a_cluster_without_a_run_gets_one(lab: ComposeProject, engine: Engine) -
 def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab: ComposeProject) -> None:
     first = recorder.opened(lab, "memory", {}, Beginning(NOON, 0))
     second = recorder.opened(lab, "memory", {}, Beginning(NOON, 99))
-    assert [run.state for run in store.listed(first.path.parent)] == ["lost", "open"]
+    assert [run.state for run in store.all_runs(first.path.parent)] == ["lost", "open"]
     assert second.continues == first.name
 
 

@@ -19,7 +19,7 @@ from tests.unit.run_maker import story
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, Counter, copy, copy_journal
-from votesync_cli.runs.pack import archive_name, forget, pack, unpacked
+from votesync_cli.runs.pack import archive_name, forget_unpacked, pack_run, unpacked
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 
@@ -107,12 +107,12 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 
 
 def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Path) -> None:
-    first = pack(run, tmp_path / "one.tar.gz", force=False)
+    first = pack_run(run, tmp_path / "one.tar.gz", force=False)
     moved = store.read(run.path.rename(tmp_path / run.name))
     assert moved is not None
     (moved.path / store.MARKER).touch()
     (moved.path / store.MARKER).chmod(0o600)
-    again = pack(moved, tmp_path / "two.tar.gz", force=False)
+    again = pack_run(moved, tmp_path / "two.tar.gz", force=False)
     assert first.sha256 == again.sha256 == hashlib.sha256((tmp_path / "one.tar.gz").read_bytes()).hexdigest()
     assert first.size == (tmp_path / "one.tar.gz").stat().st_size
     with tarfile.open(tmp_path / "one.tar.gz") as tar:
@@ -123,7 +123,7 @@ def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Pa
 
 
 def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> None:
-    pack(run, tmp_path / "run.tar.gz", force=False)
+    pack_run(run, tmp_path / "run.tar.gz", force=False)
     out = unpacked(tmp_path / "run.tar.gz")
     assert unpacked(tmp_path / "run.tar.gz") == out, "once is enough"
     before = {name: (run.path / name).read_bytes() for name, _ in store.files_of(run.path) if name != store.LOCK}
@@ -131,19 +131,19 @@ def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> Non
     found = store.read(out)
     assert found is not None
     assert found.to_json() == run.to_json()
-    forget(tmp_path / "run.tar.gz")
+    forget_unpacked(tmp_path / "run.tar.gz")
     assert not out.exists()
 
 
 def test_an_archive_is_overwritten_only_with_force(run: store.Run, tmp_path: Path) -> None:
     (tmp_path / "mine").write_text("mine")
     with pytest.raises(UsageError, match="already exists"):
-        pack(run, tmp_path / "mine", force=False)
+        pack_run(run, tmp_path / "mine", force=False)
     assert (tmp_path / "mine").read_text() == "mine"
-    pack(run, tmp_path / "mine", force=True)
+    pack_run(run, tmp_path / "mine", force=True)
     for place in (tmp_path / "no such" / "x.tar.gz", tmp_path):
         with pytest.raises((EnvironmentFault, UsageError)):
-            pack(run, place, force=True)
+            pack_run(run, place, force=True)
     assert [path.name for path in tmp_path.iterdir() if path.name.startswith(".")] == []
 
 
@@ -151,7 +151,7 @@ def test_links_and_unportable_names_are_skipped_with_a_note(run: store.Run, tmp_
     (run.path / "secret").symlink_to("/etc/passwd")
     (run.path / "new\nline").write_text("x")
     (run.path / store.VOTES / "..x").write_text("x")
-    done = pack(run, tmp_path / "run.tar.gz", force=False)
+    done = pack_run(run, tmp_path / "run.tar.gz", force=False)
     assert sorted(done.left_out) == ["new\nline", "votes/..x"]
     with tarfile.open(tmp_path / "run.tar.gz") as tar:
         assert not any("secret" in name for name in tar.getnames())
@@ -263,7 +263,7 @@ def test_other_files_are_not_accepted_as_archives(tmp_path: Path, data: bytes) -
 
 
 def test_a_truncated_or_damaged_archive_is_rejected(run: store.Run, tmp_path: Path) -> None:
-    pack(run, tmp_path / "run.tar.gz", force=False)
+    pack_run(run, tmp_path / "run.tar.gz", force=False)
     whole = (tmp_path / "run.tar.gz").read_bytes()
     flipped = whole[:-6] + bytes([whole[-6] ^ 1]) + whole[-5:]
     longer = gzip.compress(gzip.decompress(whole) + b"more")

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from tests.unit.run_maker import RunMaker
 from votesync_cli.insight.report.clients import OrderReader, clients
-from votesync_cli.insight.report.model import Material, RunReport, report
+from votesync_cli.insight.report.model import Material, RunReport, build_report
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.reader import Run, read
+from votesync_cli.verify.reader import BlockBatch, read
 from votesync_cli.verify.vote_evidence import load_votes
 
 
@@ -26,8 +26,8 @@ def reported(maker: RunMaker, directory: Path) -> RunReport:
     book = load_votes(line.encode() for log in maker.logs.values() for line in log)
     order = OrderReader(histories, people.sends)
     for piece in read(io.BytesIO(bytes(maker.file))):
-        if isinstance(piece, Run):
+        if isinstance(piece, BlockBatch):
             order.feed(piece)
     verdict = check(run / "output.txt", Evidence(histories, book))
     named = replace(verdict, file="output.txt")
-    return report(Material("made", "output.txt", found, people, named, (), order.result(), "the histories"))
+    return build_report(Material("made", "output.txt", found, people, named, (), order.result(), "the histories"))

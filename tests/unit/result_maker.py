@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.chaos.inject import FaultDone, table
+from votesync_cli.chaos.inject import FaultDone, fault_table
 from votesync_cli.chaos.plan import draw, schedule
-from votesync_cli.chaos.results import ChaosResult, Counts, Entry, Outcome, time_line
+from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, time_line
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.engines.base import NodeStatus, Observed
@@ -22,9 +22,9 @@ from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.story import FailureStory as Story
 from votesync_cli.result import Answer, Result, Said
-from votesync_cli.runs.results import Listed, details, listing
+from votesync_cli.runs.results import Listed, details, run_listing
 from votesync_cli.runs.store import Run
-from votesync_cli.verify.self_test import SelfTest, Trial
+from votesync_cli.verify.self_test import DamageTrial, SelfTest
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 
 ZONE = UTC
@@ -40,9 +40,16 @@ def _service(role: str, number: int, state: str = "running", code: int | None = 
 
 def _status(node: int, **more: Any) -> NodeStatus:
     said = {
-        "role": "follower", "term": 3, "leader": 1, "decided": 1042, "last": 1042, "written": 187_220, "queue": node,
-        "healthy": True, **more,
-    }  # fmt: skip
+        "role": "follower",
+        "term": 3,
+        "leader": 1,
+        "decided": 1042,
+        "last": 1042,
+        "written": 187_220,
+        "queue": node,
+        "healthy": True,
+        **more,
+    }
     return NodeStatus(f"cluster_sync_{node + 1}", node, "running", said)
 
 
@@ -72,10 +79,23 @@ BROKEN = Verdict(
 )
 FACTS = Counts(under_load=7, acked=12_345, invoked=12_350, leader_changes=3, turns_taken_over=2, restarts=4)
 BENCH: dict[str, Any] = {
-    "clients": 5, "in_flight": 1, "size": 16, "seconds": 10.0, "messages": 12_000, "rate": 1200.0, "acked": 12_005,
-    "unknown": 3, "errors": {"closed": 2}, "mean_us": 900, "p50_us": 850, "p90_us": 1500, "p99_us": 4000, "p999_us": 12_000,
-    "max_us": 41_000, "histogram": [[850, 8000], [1500, 3000], [4100, 950], [41_000, 50]],
-}  # fmt: skip
+    "clients": 5,
+    "in_flight": 1,
+    "size": 16,
+    "seconds": 10.0,
+    "messages": 12_000,
+    "rate": 1200.0,
+    "acked": 12_005,
+    "unknown": 3,
+    "errors": {"closed": 2},
+    "mean_us": 900,
+    "p50_us": 850,
+    "p90_us": 1500,
+    "p99_us": 4000,
+    "p999_us": 12_000,
+    "max_us": 41_000,
+    "histogram": [[850, 8000], [1500, 3000], [4100, 950], [41_000, 50]],
+}
 NEXT = "  votesync tail -f  watch the votes\n  votesync kill 4   break something"
 
 
@@ -101,10 +121,14 @@ def comparison() -> Comparison:
     def played(scenario: str, **grades: Grade) -> Played:
         shown = Story("message 3 of client c1 was answered, but the file does not have it")
         found = {name.replace("_", "-"): grade for name, grade in grades.items()}
-        return Played(scenario, 1, tuple(
-            PromiseGrade(promise, found.get(promise, Grade.UNTRIED), shown if found.get(promise) is Grade.BROKEN else None)
-            for promise in PROMISES
-        ))  # fmt: skip
+        return Played(
+            scenario,
+            1,
+            tuple(
+                PromiseGrade(promise, found.get(promise, Grade.UNTRIED), shown if found.get(promise) is Grade.BROKEN else None)
+                for promise in PROMISES
+            ),
+        )
 
     well = {"answered": Grade.KEPT, "no_loss": Grade.KEPT}
     columns = (
@@ -167,32 +191,47 @@ def results() -> dict[str, Result]:
             )
         ),
         "fault": FaultDone(
-            "dup 50 % on every link", (0, 1, 2), {"cluster_sync_4": "not running."},
-            ("Injected dup 50 % on every link for 30 s.", "Skipped node 3: not running."), 30.0,
+            "dup 50 % on every link",
+            (0, 1, 2),
+            {"cluster_sync_4": "not running."},
+            ("Injected dup 50 % on every link for 30 s.", "Skipped node 3: not running."),
+            30.0,
         ),
-        "fault_list": Answer((table([(0, rule), (1, rule)]),), []),
+        "fault_list": Answer((fault_table([(0, rule), (1, rule)]),), []),
         "chaos": ChaosResult(
-            7, 60.0, (deed,), FACTS, ("shared_data/output.txt violates real-time.",), (), _report(*PASSED[:2], BROKEN).page,
-            time_line([Entry(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), Entry(11.25, "node 0", "leads term 2")], []),
+            7,
+            60.0,
+            (deed,),
+            FACTS,
+            ("shared_data/output.txt violates real-time.",),
+            (),
+            _report(*PASSED[:2], BROKEN).page,
+            time_line(
+                [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")], []
+            ),
             Path(".votesync/chaos/run-7"),
         ),
         "chaos_plan": Answer(("Seed 7: 5 faults.", schedule(draw(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []),
         "bench": BenchResult("lab", 5, "turns", BENCH),
-        "runs": listing(".votesync/runs", (_kept(24, latest=False), _kept(25, latest=True))),
+        "runs": run_listing(".votesync/runs", (_kept(24, latest=False), _kept(25, latest=True))),
         "runs_show": details(
-            _kept(24, latest=False), {"asked": {"nodes": 5, "faults": True}},
+            _kept(24, latest=False),
+            {"asked": {"nodes": 5, "faults": True}},
             {"verdict": "PASS", "by": "verify", "at": "2026-11-24T03:31Z"},
             ({"verb": "fault", "what": "cut 1 -> 3"},),
-            (("output.txt", 303_561), ("votes/cluster_sync_1.log", 325_000)), "latest",
+            (("output.txt", 303_561), ("votes/cluster_sync_1.log", 325_000)),
+            "latest",
         ),
         "self_test": SelfTest(
             "shared_data/output.txt",
             (
-                Trial("a block twice", ("no-duplicate",), ("session-order", "no-duplicate", "no-invention", "agreement"), 40),
-                Trial("two rounds swapped", (), ()),
-                Trial("a torn block", ("framing",), ()),
+                DamageTrial(
+                    "a block twice", ("no-duplicate",), ("session-order", "no-duplicate", "no-invention", "agreement"), 40
+                ),
+                DamageTrial("two rounds swapped", (), ()),
+                DamageTrial("a torn block", ("framing",), ()),
             ),
         ),
         "verify": _report(*PASSED, notes=("No vote logs: there is no Docker Engine.",)),
         "verify_fails": _report(*PASSED[:2], BROKEN),
-    }  # fmt: skip
+    }

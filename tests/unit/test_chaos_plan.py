@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from node_runtime.net.faults import Fault
 from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
-from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, moments, requests, victims
-from votesync_cli.chaos.results import ChaosResult, Counts, Entry, Outcome, doubts_of, time_line
+from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, requests, starts_and_ends, victims
+from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, doubts_of, time_line
 from votesync_cli.result import Table
 from votesync_cli.views.page import text as text_of
 
@@ -89,7 +89,7 @@ def test_each_fault_has_its_requests() -> None:
 
 def test_at_the_same_time_faults_end_before_others_begin() -> None:
     first, second = step("kill", at=0.0, lasts=2.0), step("pause", number=2, at=2.0, lasts=1.0)
-    assert [(at, begins, s.number) for at, begins, s in moments([second, first])] == [
+    assert [(at, begins, s.number) for at, begins, s in starts_and_ends([second, first])] == [
         (0.0, True, 1), (2.0, False, 1), (2.0, True, 2), (3.0, False, 2),
     ]  # fmt: skip
 
@@ -128,7 +128,7 @@ def test_the_verdict(wrong: tuple[str, ...], doubts: tuple[str, ...], verdict: s
 
 
 def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones() -> None:
-    entries = [Entry(float(at), "node 1", f"event {at}") for at in reversed(range(200))]
+    entries = [TimelineRow(float(at), "node 1", f"event {at}") for at in reversed(range(200))]
     near = time_line(entries, [100.0], margin=2.0).rows
     assert near[0] == ("0.000 s", "node 1", "event 98")
     assert [what for _, _, what in near] == [f"event {at}" for at in range(98, 103)]

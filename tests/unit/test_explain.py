@@ -9,27 +9,27 @@ from msgspec.structs import replace
 
 from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
-from votesync_cli.insight.explain import Explanation, explain
+from votesync_cli.insight.explain import Explanation, build_explanation
 from votesync_cli.views import terminal  # noqa: F401 - registers the signs in ASCII
 from votesync_cli.views.page import text, words
-from votesync_cli.votes.blocks import FileRound, Wanted, find
+from votesync_cli.votes.blocks import FileRound, Wanted, find_round
 from votesync_cli.votes.recording import read_recording
 
 
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:
     """What is told of a block of the made-up run, or of its round."""
     found = maker.recording()
-    place = find(maker.lines(), wanted)
+    place = find_round(maker.lines(), wanted)
     assert place is not None
-    chosen = [(trace, trace.chosen.ballot) for trace in found.traces.values() if trace.chosen]
+    chosen = [(trace, trace.winner.ballot) for trace in found.traces.values() if trace.winner]
     told = [trace for trace, ballot in chosen if ballot and ballot.offset == place.start]
     block = place.block
     sent = found.sent.get((block.session, block.number)) if block else None
-    return explain(question, found, told[-1], place, sent)
+    return build_explanation(question, found, told[-1], place, sent)
 
 
 def place(maker: RunMaker, wanted: Wanted) -> FileRound:
-    found = find(maker.lines(), wanted)
+    found = find_round(maker.lines(), wanted)
     assert found is not None
     return found
 
@@ -55,11 +55,11 @@ def test_the_kth_block_of_a_session_is_its_message_k() -> None:
 
 @pytest.mark.parametrize("wanted", [Wanted(line=99), Wanted(message=("9", 1)), Wanted(message=("3", 3)), Wanted(offset=7)])
 def test_a_missing_message_is_not_found(wanted: Wanted) -> None:
-    assert find(story().lines(), wanted) is None
+    assert find_round(story().lines(), wanted) is None
 
 
 def test_an_open_round_is_found_too() -> None:
-    found = find(story().lines()[:2], Wanted(line=1))
+    found = find_round(story().lines()[:2], Wanted(line=1))
     assert found is not None
     assert (found.end, found.last) == (None, None)
 
@@ -81,11 +81,11 @@ def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
 
 def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first() -> None:
     found, where = story().recording(), place(story(), Wanted(line=1))
-    trace = next(trace for trace in found.traces.values() if trace.chosen and trace.chosen.ballot)
+    trace = next(trace for trace in found.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
     trace.written[:] = [replace(report, late={})]
-    told = explain("made", found, trace, where, None)
+    told = build_explanation("made", found, trace, where, None)
     vote = next(step for step in told.steps if step.kind == "vote" and step.node == node)
     assert vote.text.endswith(", which was no longer needed")
     assert (vote.t, vote.sure) == (report.t, False)
@@ -119,7 +119,7 @@ def test_a_manually_paused_writer_is_named() -> None:
     found = maker.recording()
     stalled = found.traces[4].timeouts[0].t
     found.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
-    told = explain("r4", found, found.traces[4], None, None)
+    told = build_explanation("r4", found, found.traces[4], None, None)
     assert [step.text for step in told.steps if step.kind == "happening"] == ["node 3 was paused manually for 1.25s"]
 
 
@@ -139,7 +139,7 @@ def test_a_stale_writer_is_explained_as_harmless() -> None:
 def test_missing_histories_and_logs_are_reported() -> None:
     maker = story()
     found = read_recording([])
-    told = explain("1", found, None, place(maker, Wanted(line=1)), None)
+    told = build_explanation("1", found, None, place(maker, Wanted(line=1)), None)
     assert told.exit_code == 3
     assert len(told.missing) == 2
     assert told.why[0].startswith("Lines 1 and 2 are block 1 of 3")
@@ -154,7 +154,7 @@ def test_a_replaced_version_of_the_round_is_mentioned() -> None:
         )
     )  # fmt: skip
     found = maker.recording()
-    told = explain("r3", found, found.traces[3], None, None)
+    told = build_explanation("r3", found, found.traces[3], None, None)
     assert any(step.kind == "replaced" for step in told.steps)
     assert any("never decided" in sentence for sentence in told.why)
 

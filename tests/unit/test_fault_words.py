@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from node_runtime.net.faults import Fault, FaultError, LinkFaults
 from votesync_cli.chaos.fault_words import EXAMPLES, KINDS, Injection, milliseconds, parse_fault
-from votesync_cli.chaos.inject import table
+from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
 
 FIVE = range(5)
@@ -196,14 +196,14 @@ def test_a_fault_can_name_its_nodes_by_id_or_by_title() -> None:
 def test_the_list_merges_equal_faults_of_several_nodes() -> None:
     rule = {"kind": "cut", "from": [1], "to": [3], "amount": 0.0, "jitter": 0.0, "left_ms": 1500}
     skew = {"kind": "skew", "from": [0], "to": [0, 1], "amount": -300.0, "jitter": 0.0, "left_ms": None}
-    shown = table([(1, rule), (3, rule | {"left_ms": 1400}), (0, skew)])
+    shown = fault_table([(1, rule), (3, rule | {"left_ms": 1400}), (0, skew)])
     assert shown.rows == (("cut", "1", "3", "-", "1,3", "in 1.5 s"), ("skew", "0", "-", "-300 ms", "0", "never"))
 
 
 def test_the_cuts_of_a_partition_are_listed_as_a_partition() -> None:
     ways = [([0], [1, 2]), ([1, 2], [0])]
     rules = [{"kind": "cut", "from": one, "to": other, "left_ms": None} for one, other in ways]
-    (row,) = table([(node, rule) for node in range(3) for rule in rules]).rows
+    (row,) = fault_table([(node, rule) for node in range(3) for rule in rules]).rows
     assert row == ("partition", "0 / 1,2", "-", "-", "0,1,2", "never")
-    one_way = table([(0, rules[0]), (1, rules[0])])
+    one_way = fault_table([(0, rules[0]), (1, rules[0])])
     assert one_way.rows[0][:3] == ("cut", "0", "1,2")

@@ -13,9 +13,9 @@ import pytest
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.app import app
 from votesync_cli.common import Common
-from votesync_cli.insight.timeline.diagram import ARROWS, timeline
+from votesync_cli.insight.timeline.diagram import ARROWS, draw_timeline
 from votesync_cli.insight.timeline.moments import moments
-from votesync_cli.insight.timeline.page import MOST_ROUNDS, Entry, assembled, proof, run_data
+from votesync_cli.insight.timeline.page import MOST_ROUNDS, ShownMessage, assembled, proof, run_data
 from votesync_cli.live.chronicle import GIVEN_UP, SETTLED, Chronicle
 from votesync_cli.live.chronicle import MOST_ROUNDS as MOST_ROWS
 from votesync_cli.live.guard import MOST_TEXT, PAUSE, PER_SECOND, Guard
@@ -41,7 +41,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words() -> None:
     maker.now += 5_000_000
     maker.say(3, "start", term=2, version=1, cluster="made", nodes=5, pid=1, last=6, writer="turns")
     maker.say(3, "follow", leader=2)
-    found = moments(timeline(maker.recording()))
+    found = moments(draw_timeline(maker.recording()))
     kinds = [moment.kind for moment in found]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
@@ -64,15 +64,15 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> 
         maker.now += 1_000_000
         maker.say(0, event, **more)
         maker.say(1, event, at=maker.now + 3000, **more)
-    picture = timeline(maker.recording())
+    picture = draw_timeline(maker.recording())
     (healed,) = [moment for moment in moments(picture) if moment.kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
     assert healed.end == max(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round() -> None:
-    picture = timeline(story().recording())
-    data = run_data(picture, "t", lines={2: [Entry(1, 1, "1", "hello")]})
+    picture = draw_timeline(story().recording())
+    data = run_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
     row = next(row for row in data["rounds"] if row[0] == 2)
     number, start, took, state, leader, term, count, arrows, holds, marks, lines = row
     assert (number, state, leader, term, count) == (2, "written", 0, 1, 3)
@@ -81,12 +81,12 @@ def test_a_row_has_every_message_and_permission_of_its_round() -> None:
     assert kinds.count("vote") + kinds.count("late") == 4
     assert holds[::7] == [1, 0, 3]
     assert len(marks) == len([mark for mark in picture.marks if mark.round == 2])
-    assert lines == [Entry(1, 1, "1", "hello")]
+    assert lines == [ShownMessage(1, 1, "1", "hello")]
     assert 0 <= start < start + took <= picture.end
 
 
 def test_a_long_run_becomes_a_page_with_some_of_its_rounds() -> None:
-    picture = timeline(story().recording())
+    picture = draw_timeline(story().recording())
     picture.rounds = picture.rounds * (MOST_ROUNDS // 2)
     data = run_data(picture, "t")
     assert MOST_ROUNDS // 5 <= len(data["rounds"]) <= MOST_ROUNDS
@@ -139,7 +139,7 @@ def heard(maker: RunMaker, chronicle: Chronicle, now: float, known: dict[int, in
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() -> None:
     maker, asked = RunMaker(), list[tuple[int, int]]()
-    chronicle = Chronicle(lambda start, end: asked.append((start, end)) or [Entry(1, 0, "0", "x")])
+    chronicle = Chronicle(lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
     known, reader, numbers = dict[int, int](), LogReader(), list[int]()
     for step in range(6):
         maker.round(maker.send("0", 0), maker.send("3", 3))
@@ -150,7 +150,7 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() 
     assert [row[0] for row in chronicle.rows] == numbers
     assert asked[0][0] == 0
     assert asked[-1][1] == len(maker.file)
-    whole = run_data(timeline(maker.recording()), "t")
+    whole = run_data(draw_timeline(maker.recording()), "t")
     assert [row[:9] for row in chronicle.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
 
 
@@ -195,7 +195,7 @@ def test_an_idle_node_dies_when_the_others_lose_it():
     maker = RunMaker(3)
     maker.now += 60_000_000
     maker.say(0, "peer_down", peer=1, reason="closed")
-    assert [moment.t >= 60_000_000 for moment in moments(timeline(maker.recording())) if moment.kind == "down"] == [True]
+    assert [moment.t >= 60_000_000 for moment in moments(draw_timeline(maker.recording())) if moment.kind == "down"] == [True]
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
@@ -205,7 +205,7 @@ def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
             chronicle.hear(reader.read(line), is_past=True)
     news = chronicle.take(GIVEN_UP * 2)
     assert news.rows == []
-    assert news.between["moments"] == run_data(timeline(maker.recording()), "t")["between"]["moments"]
+    assert news.between["moments"] == run_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
 
 
 def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):

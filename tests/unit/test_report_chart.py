@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from tests.unit.report_maker import reported
 from tests.unit.run_maker import story
 from votesync_cli.insight.report.chart import DOT, Chart, durations, linear, rows
-from votesync_cli.insight.report.happenings import Stretch
+from votesync_cli.insight.report.happenings import FaultSpan
 from votesync_cli.insight.report.nodes import Reign
-from votesync_cli.insight.report.plots import plots
+from votesync_cli.insight.report.plots import report_plots
 
 
 @pytest.mark.parametrize(
@@ -86,9 +86,9 @@ def test_names_are_escaped() -> None:
 
 def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path: Path) -> None:
     model, late = reported(story(), tmp_path), 10**9
-    assert "leads term" in plots(model)["lanes"].wide
-    model.stretches = [Stretch(-9, -1, "cut", (0,)), Stretch(late, late + 1, "cut", (0,))]
+    assert "leads term" in report_plots(model)["lanes"].wide
+    model.stretches = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
     model.votes = replace(model.votes, reigns=[Reign(0, 1, -9, -1, ""), Reign(1, 2, late, late + 1, "")])
-    for plot in plots(model).values():
+    for plot in report_plots(model).values():
         drawn = plot.wide.partition("</desc>")[2]
         assert not re.search("cut at|term", drawn)

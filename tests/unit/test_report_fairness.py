@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tests.unit.run_maker import EPOCH, RunMaker
 from votesync_cli.insight.report.clients import OrderReader, Overtaking, clients, overtaking
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.reader import Run, read
+from votesync_cli.verify.reader import BlockBatch, read
 
 NAMES = ("a", "b", "c")
 
@@ -76,7 +76,7 @@ def order_of(file: bytes, histories: Histories | None) -> Overtaking:
     people = clients(histories, None) if histories is not None else None
     reader = OrderReader(histories, people.sends if people is not None else {})
     for piece in read(io.BytesIO(file)):
-        if isinstance(piece, Run):
+        if isinstance(piece, BlockBatch):
             reader.feed(piece)
     return reader.result()
 

@@ -12,12 +12,12 @@ from tests.unit.report_maker import reported
 from tests.unit.run_maker import EPOCH, RunMaker, story
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.clients import clients
-from votesync_cli.insight.report.happenings import Stretch, by_hand, stretches
-from votesync_cli.insight.report.markdown import fenced, markdown, text
+from votesync_cli.insight.report.happenings import FaultSpan, by_hand, stretches
+from votesync_cli.insight.report.markdown import escaped, fenced, report_markdown
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.moments import DRAWN, KINDS
-from votesync_cli.insight.report.nodes import Reign, Votes, reigns
-from votesync_cli.insight.report.story import story as story_of
+from votesync_cli.insight.report.nodes import Reign, VoteStats, find_reigns
+from votesync_cli.insight.report.story import run_story
 from votesync_cli.insight.timeline.diagram import Band, live_picture, noticed_bands
 from votesync_cli.verify.history import Histories
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
@@ -63,7 +63,7 @@ def test_a_dead_leader_leads_until_another_node_loses_contact() -> None:
     maker.now += 400_000
     maker.say(1, "election", term=2, pre=False)
     maker.say(1, "leader", term=2, votes=[1, 2, 3], took_us=900)
-    first, second = reigns(maker.recording().events)
+    first, second = find_reigns(maker.recording().events)
     assert (first.end, first.why) == (lost, "the connection was lost")
     assert second.node == 1
 
@@ -79,10 +79,10 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
     picture = live_picture(maker.recording(), {}, 0, maker.now)
     picture.bands = bands
     found = stretches(noticed_bands(picture), range(5))
-    down = Stretch(maker.now, 9_000_000, "down", (3,))
-    assert found[:3] == [Stretch(100, 3_000_100, "cut", (0, 2)), Stretch(300, 4_000_000, "cut", (4,)), down]
+    down = FaultSpan(maker.now, 9_000_000, "down", (3,))
+    assert found[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
     assert [stretch.text(5) for stretch in found] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
-    assert Stretch(0, 1, "cut", (0, 1, 2)).text(3) == "cut at all nodes"
+    assert FaultSpan(0, 1, "cut", (0, 1, 2)).text(3) == "cut at all nodes"
 
 
 def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause() -> None:
@@ -97,7 +97,7 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause() -> None:
     told, paused = by_hand(deeds, 1_000_000_000), pauses(deeds, 1_000_000_000, 1_100_000_000)
     assert [(event.t, event.kind) for event in told] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
-    assert Stretch(0, 1, "paused", (2,)).text(5) == "node 2 paused"
+    assert FaultSpan(0, 1, "paused", (2,)).text(5) == "node 2 paused"
 
 
 def test_a_report_begins_with_its_story(told: RunReport) -> None:
@@ -107,14 +107,14 @@ def test_a_report_begins_with_its_story(told: RunReport) -> None:
         "Node 2 took the lead at 0.3 s.",
         "Nothing was lost.",
     )
-    assert markdown(told).splitlines()[2] == " ".join(told.story)
+    assert report_markdown(told).splitlines()[2] == " ".join(told.story)
 
 
 def test_the_story_tells_who_led_after_the_leader_was_killed() -> None:
-    seen = Votes(reigns=[Reign(0, 1, 0, 18_000_000, ""), Reign(3, 2, 18_400_000, 30_000_000, "")])
+    seen = VoteStats(reigns=[Reign(0, 1, 0, 18_000_000, ""), Reign(3, 2, 18_400_000, 30_000_000, "")])
     deeds = [(9_000_000, Deed(0, 0.0, "kill", "cluster_sync_5")), (18_000_000, Deed(0, 0.0, "kill", "cluster_sync_1"))]
-    down = [Stretch(18_100_000, 25_000_000, "down", (0,)), Stretch(26_000_000, 27_000_000, "down", (1, 2))]
-    assert list(story_of(0, (0, 1), seen, None, down, deeds, None)) == [
+    down = [FaultSpan(18_100_000, 25_000_000, "down", (0,)), FaultSpan(26_000_000, 27_000_000, "down", (1, 2))]
+    assert list(run_story(0, (0, 1), seen, None, down, deeds, None)) == [
         "Node 4 was killed at 9 s.",
         "Node 0 was killed at 18 s, and node 3 led 0.4 s later.",
         "Nodes 1 and 2 were down at 26 s.",
@@ -242,7 +242,7 @@ def test_the_report_as_json_is_one_valid_object(told: RunReport) -> None:
      ("[a](javascript:b)", r"\[a\](javascript:b)"), ("&lt;", r"\&lt;")],
 )  # fmt: skip
 def test_text_is_escaped_in_markdown(plain: str, marked: str) -> None:
-    assert text(plain) == marked
+    assert escaped(plain) == marked
 
 
 def test_a_code_fence_is_longer_than_any_fence_inside() -> None:
@@ -254,4 +254,4 @@ def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(told: RunRe
 
 
 def test_the_report_as_markdown(told: RunReport) -> None:
-    snapshot.check("report_md", "".join(markdown(told)))
+    snapshot.check("report_md", "".join(report_markdown(told)))

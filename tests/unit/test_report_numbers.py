@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from votesync_cli.insight import numbers
-from votesync_cli.insight.numbers import Bucket, Grid, evenness, grid, histogram, inversions, quantile, spread
+from votesync_cli.insight.numbers import Bucket, Grid, evenness, histogram, inversions, quantile, spread, time_grid
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_a_quantile_splits_the_values_at_its_share(values: list[int], share: flo
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 10**12))
 def test_the_time_axis_is_covered_by_a_few_round_intervals(start: int, span: int) -> None:
-    cut = grid(start, start + span)
+    cut = time_grid(start, start + span)
     assert 1 <= cut.parts <= numbers.PARTS
     assert str(cut.width).rstrip("0") in {"1", "2", "5"}
     assert cut.at(start) == 0

@@ -12,8 +12,8 @@ import pytest
 
 from votesync_cli.errors import UsageError
 from votesync_cli.runs import store
-from votesync_cli.runs.prune import Choice, age_of, choose, remove
-from votesync_cli.runs.results import Listed, listing, size_text
+from votesync_cli.runs.prune import PruneCandidate, age_of, choose, remove
+from votesync_cli.runs.results import Listed, run_listing, size_text
 from votesync_cli.runs.store import Run
 from votesync_cli.views.page import text as text_of
 
@@ -40,7 +40,7 @@ def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path: Path
 def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(tmp_path: Path) -> None:
     written = [made(tmp_path, NOON) for _ in range(11)]
     earlier = made(tmp_path, NOON - HOUR, messages=12, missing=("a thing",), histories={"a.jsonl": 7}, size=99, continues="x")
-    assert store.listed(tmp_path) == [earlier, *written]
+    assert store.all_runs(tmp_path) == [earlier, *written]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(t
 def test_a_directory_without_a_valid_marker_is_not_a_run(tmp_path: Path, marker: str) -> None:
     path = store.make(tmp_path, NOON)
     (path / store.MARKER).write_text(marker)
-    assert store.listed(tmp_path) == []
+    assert store.all_runs(tmp_path) == []
 
 
 def test_links_are_not_runs(tmp_path: Path) -> None:
@@ -62,7 +62,7 @@ def test_links_are_not_runs(tmp_path: Path) -> None:
     (place / "2026-01-01T00-00-00Z").symlink_to(elsewhere.path)
     linked = store.make(place, NOON)
     (linked / store.MARKER).symlink_to(elsewhere.path / store.MARKER)
-    assert store.listed(place) == []
+    assert store.all_runs(place) == []
 
 
 @pytest.mark.parametrize(
@@ -107,19 +107,19 @@ def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp
 
 def test_a_prefix_selects_one_run_or_is_rejected_with_the_candidates(tmp_path: Path) -> None:
     first, second, third = made(tmp_path, NOON), made(tmp_path, NOON), made(tmp_path, NOON + 24 * HOUR)
-    assert store.find("latest", tmp_path) == third
-    assert store.find(first.name, tmp_path) == first, "though it is the beginning of the second one's name too"
-    assert store.find(second.name, tmp_path) == second
-    assert store.find("2026-11-25", tmp_path) == third
+    assert store.find_run("latest", tmp_path) == third
+    assert store.find_run(first.name, tmp_path) == first, "though it is the beginning of the second one's name too"
+    assert store.find_run(second.name, tmp_path) == second
+    assert store.find_run("2026-11-25", tmp_path) == third
     with pytest.raises(UsageError, match="2 runs start with") as caught:
-        store.find("2026-11-24", tmp_path)
+        store.find_run("2026-11-24", tmp_path)
     assert second.name in caught.value.hint
     for word in ("2027", "", "..", "*"):
         with pytest.raises(UsageError, match=r"There is no run|runs start with") as caught:
-            store.find(word, tmp_path)
+            store.find_run(word, tmp_path)
         assert third.name in caught.value.hint
     with pytest.raises(UsageError, match="No runs are recorded"):
-        store.find("latest", tmp_path / "nowhere")
+        store.find_run("latest", tmp_path / "nowhere")
 
 
 def test_verify_and_chaos_keep_each_others_verdicts_and_store_no_paths(tmp_path: Path) -> None:
@@ -193,7 +193,7 @@ def test_a_circular_chain_of_runs_ends(tmp_path: Path) -> None:
 # --- pruning ---
 
 
-def names(chosen: tuple[Choice, ...]) -> list[str]:
+def names(chosen: tuple[PruneCandidate, ...]) -> list[str]:
     return [choice.run.name for choice in chosen if choice.goes]
 
 
@@ -224,7 +224,7 @@ def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path: Path) -> No
         "its cluster still exists", "it contains my notes", "it is the latest run (--even-latest removes it too)"
     ]  # fmt: skip
     remove(chosen, tmp_path)
-    assert len(store.listed(tmp_path)) == 3
+    assert len(store.all_runs(tmp_path)) == 3
 
 
 def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) -> None:
@@ -275,18 +275,18 @@ def test_an_invalid_age_is_rejected(text: str) -> None:
 def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path: Path) -> None:
     made(tmp_path, NOON, missing=("output.txt",), messages=1234)
     newest = made(tmp_path, NOON + HOUR)
-    told = listing(str(tmp_path), [Listed.of(run, newest) for run in store.listed(tmp_path)])
+    told = run_listing(str(tmp_path), [Listed.of(run, newest) for run in store.all_runs(tmp_path)])
     first = text_of(told.page).splitlines()[1]
     assert "kept*" in first
     assert "1,234" in first
     assert "latest is" not in text_of(told.page), "the last one, as one expects"
-    other = listing(str(tmp_path), [Listed.of(run, store.listed(tmp_path)[0]) for run in store.listed(tmp_path)])
-    assert f"latest is {store.listed(tmp_path)[0].name}." in text_of(other.page)
+    other = run_listing(str(tmp_path), [Listed.of(run, store.all_runs(tmp_path)[0]) for run in store.all_runs(tmp_path)])
+    assert f"latest is {store.all_runs(tmp_path)[0].name}." in text_of(other.page)
     assert [(row["state"], row["latest"], row["verdict"]) for row in told.to_json()] == [
         ("kept", False, None),
         ("kept", True, None),
     ]
-    assert "No runs are recorded" in text_of(listing("runs", ()).page)
+    assert "No runs are recorded" in text_of(run_listing("runs", ()).page)
 
 
 @pytest.mark.parametrize(

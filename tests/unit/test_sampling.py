@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
-from votesync_cli.votes.sampling import Sampler, share
+from votesync_cli.votes.sampling import Sampler, sampling_interval
 
 
 def line(event: str, index: int, **more: object) -> str:
@@ -30,7 +30,7 @@ def test_nothing_is_sampled_at_a_low_rate() -> None:
 
 @pytest.mark.parametrize(("rate", "every"), [(10, 1), (40, 1), (80, 2), (201, 10), (1000, 50), (5000, 200), (0, 1)])
 def test_the_sampled_rate_stays_readable(rate: float, every: int) -> None:
-    assert share(rate) == every
+    assert sampling_interval(rate) == every
 
 
 def test_sampling_starts_at_a_high_rate_and_stops_at_a_low_one() -> None:

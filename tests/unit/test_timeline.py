@@ -15,7 +15,7 @@ from rich.console import Console
 from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.insight.timeline.axis import Axis
-from votesync_cli.insight.timeline.diagram import EVERYTHING, STALE, Choice, Timeline, Violation, timeline
+from votesync_cli.insight.timeline.diagram import EVERYTHING, STALE, DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.insight.timeline.shiviz import shiviz
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timeline.verdict import mark, read_verdict
@@ -23,8 +23,8 @@ from votesync_cli.views.terminal import WHOLE
 from votesync_cli.views.timeline import lines, spoken
 
 
-def drawn(maker: RunMaker | None = None, choice: Choice = EVERYTHING) -> Timeline:
-    return timeline((maker or story()).recording(), choice)
+def drawn(maker: RunMaker | None = None, choice: DiagramScope = EVERYTHING) -> Timeline:
+    return draw_timeline((maker or story()).recording(), choice)
 
 
 def of_round(picture: Timeline, index: int) -> Counter[str]:
@@ -100,7 +100,7 @@ def test_a_killed_node_is_down_until_it_restarts() -> None:
 def test_a_manually_paused_node_has_a_band() -> None:
     found = story().recording()
     found.paused = [(found.events[0].t + 10_000, found.events[0].t + 30_000, 3), (0, 1, 2)]
-    (band,) = [band for band in timeline(found).bands if band.kind == "paused"]
+    (band,) = [band for band in draw_timeline(found).bands if band.kind == "paused"]
     assert (band.lane, band.start, band.end) == (3, 10_000, 30_000)
 
 
@@ -122,7 +122,7 @@ def test_an_election_has_requests_votes_and_followers() -> None:
 
 def test_clients_have_lanes_on_request() -> None:
     assert list(map(str, drawn().lanes)) == [f"node {node}" for node in range(5)]
-    picture = drawn(choice=Choice(clients=True))
+    picture = drawn(choice=DiagramScope(clients=True))
     assert list(map(str, picture.lanes[5:])) == ["client 0", "client 1", "client 2", "client 3", "client 4"]
     sends = [(str(picture.lanes[a.lane]), str(picture.lanes[a.to])) for a in picture.arrows if a.kind == "send"]
     assert ("client 3", "node 3") in sends
@@ -131,7 +131,7 @@ def test_clients_have_lanes_on_request() -> None:
 
 
 def test_selected_rounds_are_drawn_with_the_events_in_between() -> None:
-    picture = drawn(choice=Choice(3, 4))
+    picture = drawn(choice=DiagramScope(3, 4))
     assert [spell.round for spell in picture.rounds] == [3, 4]
     assert {mark.round for mark in picture.marks} == {3, 4, None}
     assert {mark.kind for mark in picture.marks if mark.round is None} == {"fault", "heal"}
@@ -242,7 +242,7 @@ def test_in_shiviz_each_host_counts_its_own_events_and_knows_what_its_messages_k
 
 def test_in_shiviz_an_event_comes_after_everything_it_depends_on() -> None:
     seen: Counter[str] = Counter()
-    for line in "".join(shiviz(drawn(choice=Choice(clients=True)))).splitlines()[2::2]:
+    for line in "".join(shiviz(drawn(choice=DiagramScope(clients=True)))).splitlines()[2::2]:
         host, _, clock = line.partition(" ")
         seen[host] += 1
         assert all(seen[other] >= many for other, many in json.loads(clock).items())
@@ -295,7 +295,7 @@ def test_the_output_fits_and_matches_its_snapshot():
 
 
 def test_the_ascii_output_with_clients_matches_its_snapshot() -> None:
-    shown = text(drawn(choice=Choice(2, 3, clients=True))).encode("ascii", "votesync.ascii").decode()
+    shown = text(drawn(choice=DiagramScope(2, 3, clients=True))).encode("ascii", "votesync.ascii").decode()
     assert "\\" not in shown, "every sign has its own in ASCII"
     snapshot.check("timeline_ascii", shown)
 

@@ -18,13 +18,13 @@ def start_fault(common: Common, words: Sequence[str], seconds: float | None = No
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     with open_project(common) as (engine, project):
-        return record_fault(project, inject.start(engine, project, words, seconds, seed))
+        return record_fault(project, inject.inject_into(engine, project, words, seconds, seed))
 
 
 def heal_faults(common: Common, kinds: Sequence[str] = ()) -> FaultDone:
     """Heal all faults, or those of some kinds."""
     with open_project(common) as (engine, project):
-        return record_fault(project, inject.heal(engine, project, kinds))
+        return record_fault(project, inject.heal_nodes(engine, project, kinds))
 
 
 def record_fault(project: ComposeProject, done: FaultDone) -> FaultDone:

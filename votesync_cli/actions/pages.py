@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.errors import Inconclusive
-from votesync_cli.insight.timeline.diagram import EVERYTHING, Choice, Timeline, timeline
+from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline, draw_timeline
 from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_data
 from votesync_cli.insight.timeline.verdict import mark
 from votesync_cli.progress import say
@@ -29,9 +29,9 @@ def votes_to_draw(case: Case) -> Recording:
     return recording
 
 
-def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, choice: Choice = EVERYTHING) -> Timeline:
+def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, choice: DiagramScope = EVERYTHING) -> Timeline:
     """The run as a diagram, with the violations of the verdict marked."""
-    picture = timeline(recording, choice)
+    picture = draw_timeline(recording, choice)
     mark(picture, recording, verdict, case.lines())
     return picture
 

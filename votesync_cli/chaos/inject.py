@@ -43,7 +43,9 @@ class FaultDone:
         yield {"fault": self.text, "nodes": list(self.applied), "for_s": self.seconds, "unreached": dict(self.unreached)}
 
 
-def start(engine: Engine, project: ComposeProject, words: Sequence[str], seconds: float | None, seed: int | None) -> FaultDone:
+def inject_into(
+    engine: Engine, project: ComposeProject, words: Sequence[str], seconds: float | None, seed: int | None
+) -> FaultDone:
     """Inject a fault into every running node. A new partition replaces the previous one.
 
     Raises: UsageError, CommandFailed where the cluster allows no faults or a node refuses.
@@ -61,11 +63,11 @@ def start(engine: Engine, project: ComposeProject, words: Sequence[str], seconds
     titles = {node.id: node.title for node in project.nodes}
     text = wanted.text(titles.__getitem__, ", ")
     done = f"C{text[1:]}" if wanted.kind == "cut" else f"Injected {text}"
-    told = [f"{done}{until}." if applied else "No node accepted the fault."]
+    lines = [f"{done}{until}." if applied else "No node accepted the fault."]
     if wanted.kind == "partition" and applied:
         down = {node.id for node in project.nodes if node.name in unreached}
-        told = [f"Partitioned the cluster{until}:", *_sides(wanted, titles, down)]
-    return FaultDone(wanted.text(), applied, unreached, (*told, *_skipped(project, unreached)), seconds)
+        lines = [f"Partitioned the cluster{until}:", *_sides(wanted, titles, down)]
+    return FaultDone(wanted.text(), applied, unreached, (*lines, *_skipped(project, unreached)), seconds)
 
 
 def takes_faults(project: ComposeProject) -> bool:
@@ -125,34 +127,34 @@ def _parts(rule: Mapping[str, Any], everyone: set[int]) -> bool:
 
 def _rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
     """The active faults of a node, as it reports them."""
-    found = ask_node(engine, project, name, {"op": "faults"}, PATIENCE).get("faults")
-    return [rule for rule in found if isinstance(rule, dict)] if isinstance(found, list) else []
+    rules = ask_node(engine, project, name, {"op": "faults"}, PATIENCE).get("faults")
+    return [rule for rule in rules if isinstance(rule, dict)] if isinstance(rules, list) else []
 
 
-def listed(engine: Engine, project: ComposeProject) -> Answer:
+def active_faults(engine: Engine, project: ComposeProject) -> Answer:
     """The active faults of all nodes."""
     running, unreached = _running(engine, project)
     answers = each(list(running), lambda name: _rules(engine, project, name))
     unreached |= {name: answer.message for name, answer in answers.items() if isinstance(answer, VotesyncError)}
     rules = [(running[name], rule) for name, answer in answers.items() if isinstance(answer, list) for rule in answer]
-    page: list[Part] = [table(rules) if rules else "No active faults.", *_skipped(project, unreached)]
+    page: list[Part] = [fault_table(rules) if rules else "No active faults.", *_skipped(project, unreached)]
     return Answer(page, [{"node": node, **rule} for node, rule in rules])
 
 
-def table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
+def fault_table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
     """A row for each fault; equal reports of several nodes are merged."""
     merged: dict[tuple[str, str, str, str], list[tuple[int, float | None]]] = {}
     for node, rule in merged_by_node((node, FaultRule.parse(row)) for node, row in rules):
         key = (rule.kind, rule.sources_text, rule.targets_text, rule.amount_text)
         merged.setdefault(key, []).append((node, rule.left_ms))
     rows = tuple(
-        (*key, ",".join(map(str, sorted({node for node, _ in found}))), end_text(left for _, left in found))
-        for key, found in merged.items()
+        (*key, ",".join(map(str, sorted({node for node, _ in reports}))), end_text(left for _, left in reports))
+        for key, reports in merged.items()
     )
     return Table(("fault", "from", "to", "amount", "nodes", "ends"), rows)
 
 
-def heal(engine: Engine, project: ComposeProject, kinds: Sequence[str]) -> FaultDone:
+def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) -> FaultDone:
     """Heal all faults, or those of some kinds; it is not an error if there are none.
 
     Raises: UsageError for an unknown kind.
@@ -173,8 +175,8 @@ def heal(engine: Engine, project: ComposeProject, kinds: Sequence[str]) -> Fault
     healed = tuple(sorted(running[name] for name, answer in answers.items() if isinstance(answer, bool)))
     changed = any(answer is True for answer in answers.values())
     text = f"healed {', '.join(kinds) or 'all faults'}" if changed else "nothing to heal"
-    told = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
-    return FaultDone(text, healed, unreached, (told, *_skipped(project, unreached)), changed=changed)
+    sentence = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
+    return FaultDone(text, healed, unreached, (sentence, *_skipped(project, unreached)), changed=changed)
 
 
 def _forget(project: ComposeProject, names: Collection[str], kinds: Collection[str]) -> None:
@@ -194,13 +196,13 @@ def nodes_with(engine: Engine, project: ComposeProject, role: str) -> list[int]:
     Raises: CommandFailed where there is none.
     """
     nodes = ask_nodes(engine, project, 1.0)
-    found = having(role, nodes)
-    if not found and not any("role" in (node.status or {"role": None}) for node in nodes):
+    holders = having(role, nodes)
+    if not holders and not any("role" in (node.status or {"role": None}) for node in nodes):
         hint = "Name a node instead, or let the nodes answer `status` (docs/NODES.md)."
         raise CommandFailed(f"The nodes do not say which of them is the {role}.", hint)
-    if not found:
+    if not holders:
         raise CommandFailed(f"The cluster has no {role} right now.", "Name a node instead, or see `votesync status`.")
-    return found
+    return holders
 
 
 def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
@@ -237,7 +239,7 @@ def leading(nodes: Sequence[NodeStatus]) -> NodeStatus | None:
 
 def _running(engine: Engine, project: ComposeProject) -> tuple[dict[str, int], dict[str, str]]:
     """Running node services -> id, and the others -> why they are skipped."""
-    states = {found.service: found.state for found in engine.observe(project) if found.role == "node"}
+    states = {service.service: service.state for service in engine.observe(project) if service.role == "node"}
     if project.links is not None:
         states = dict.fromkeys(states, "running")  # the links to a node can be disturbed even while it is down
     if not states:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client.history import now_mono, read_events
-from votesync_cli.chaos.results import Counts, Entry, Outcome
+from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import each
@@ -30,14 +30,14 @@ _POLL = 0.25
 
 
 @dataclass(slots=True)
-class Load:
+class ClientTraffic:
     """The clients' histories since a certain moment; `offsets` are their sizes at that moment."""
 
     directory: Path
     offsets: dict[Path, int]
 
     @classmethod
-    def begin(cls, project: ComposeProject) -> Load:
+    def begin(cls, project: ComposeProject) -> ClientTraffic:
         """From now on."""
         directory = project.shared_dir / project_files.HISTORY
         return cls(directory, {path: path.stat().st_size for path in directory.glob("*.jsonl")})
@@ -71,7 +71,7 @@ def _shift(begin: Mapping[str, Any], here: int) -> int:
     return 0
 
 
-def drain(engine: Engine, project: ComposeProject, load: Load, limit: float) -> list[str]:
+def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: float) -> list[str]:
     """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
 
     Returns what did not happen within `limit` seconds; each breaks the promise that a minority may fail.
@@ -79,14 +79,16 @@ def drain(engine: Engine, project: ComposeProject, load: Load, limit: float) -> 
     deadline = time.monotonic() + limit
 
     def statuses() -> dict[str, dict[str, Any] | None]:
-        return {told.service: dict(told.status) if told.status else None for told in ask_nodes(engine, project, 2.0)}
+        return {node.service: dict(node.status) if node.status else None for node in ask_nodes(engine, project, 2.0)}
 
     def written() -> int:
         engine.fetch(project)
         return project.output.stat().st_size
 
     wrong = []
-    running = {found.service for found in engine.observe(project) if found.role == "client" and found.state == "running"}
+    running = {
+        service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
+    }
     if not _until(lambda: not obstacles(ask_nodes(engine, project, 2.0)), deadline):
         lacks = ", ".join(map(str, obstacles(ask_nodes(engine, project, 2.0))))
         wrong.append(f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {lacks}")
@@ -100,11 +102,11 @@ def drain(engine: Engine, project: ComposeProject, load: Load, limit: float) -> 
     ]
 
     def agreed() -> bool:
-        told = [status for status in statuses().values() if status is not None]
-        if project.links is not None and not any("written" in status for status in told):
-            return len(told) == len(project.nodes)  # such nodes do not say how far they are
-        points = {(status["decided"], status["written"], status["queue"]) for status in told}
-        return len(told) == len(project.nodes) and points == {(told[0]["decided"], written(), 0)}
+        answers = [status for status in statuses().values() if status is not None]
+        if project.links is not None and not any("written" in status for status in answers):
+            return len(answers) == len(project.nodes)  # such nodes do not say how far they are
+        points = {(status["decided"], status["written"], status["queue"]) for status in answers}
+        return len(answers) == len(project.nodes) and points == {(answers[0]["decided"], written(), 0)}
 
     if not _until(agreed, deadline + limit):
         wrong.append(f"the nodes did not converge on the same round and file size with empty queues ({how_far(statuses())})")
@@ -114,12 +116,14 @@ def drain(engine: Engine, project: ComposeProject, load: Load, limit: float) -> 
 def how_far(statuses: Mapping[str, Mapping[str, Any] | None]) -> str:
     """The progress of each node."""
     return "; ".join(
-        f"{name}: round {said['decided']}, byte {said['written']}, queue {said['queue']}" if said else f"{name}: no answer"
-        for name, said in statuses.items()
+        f"{name}: round {status['decided']}, byte {status['written']}, queue {status['queue']}"
+        if status
+        else f"{name}: no answer"
+        for name, status in statuses.items()
     )
 
 
-def count(load: Load, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
+def count_activity(load: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
     """Count what happened."""
     acked, sent = 0, []
     for event in load.events():
@@ -141,17 +145,19 @@ def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]
     return [(event, line.decode()) for event, line in events if event is not None and event.ts >= since]
 
 
-def entries(outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
+def timeline_rows(
+    outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]
+) -> Iterator[TimelineRow]:
     """The faults, the turning points of the vote logs, and the votes behind the counterexamples."""
     for outcome in outcomes:
         if not outcome.skipped:
-            yield Entry(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
-            yield Entry(outcome.ended, "chaos", f"{outcome.fault} ends")
-    yield from (Entry(e.ts, f"node {e.node}", f"{phrase(e)} (term {e.term})") for e in logs if e.kind in _TOLD)
+            yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
+            yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
+    yield from (TimelineRow(e.ts, f"node {e.node}", f"{phrase(e)} (term {e.term})") for e in logs if e.kind in _TOLD)
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):
-            said = {name: value for name, value in vote.items() if name not in _ALSO}
-            yield Entry(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(said)[:160]}")
+            details = {name: value for name, value in vote.items() if name not in _ALSO}
+            yield TimelineRow(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(details)[:160]}")
 
 
 def evidence_against(report: Report) -> list[Mapping[str, Any]]:

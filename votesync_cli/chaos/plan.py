@@ -109,10 +109,10 @@ def victims(step: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[i
             return tuple(sorted(step.order))
 
 
-def requests(step: PlannedFault, chosen: Sequence[int], nodes: Sequence[int]) -> list[Request]:
+def requests(step: PlannedFault, targets: Sequence[int], nodes: Sequence[int]) -> list[Request]:
     """The requests to the nodes' admin sockets for a fault that the nodes make and end themselves."""
     head: Request = {"op": "fault", "kind": step.kind, "for_ms": round(step.lasts * 1000), "seed": step.seed}
-    mine, rest = list(chosen), [node for node in nodes if node not in chosen]
+    mine, rest = list(targets), [node for node in nodes if node not in targets]
     if step.kind in INNER_KINDS:
         return [head | {"from": mine} | ({"amount": step.amount} if step.amount else {})]
     if step.kind == "partition":
@@ -167,7 +167,7 @@ def _step(dice: Random, number: int, at: float, lasts: float, kind: str, target:
     return PlannedFault(number, at, lasts, kind, target, tuple(order), dice.randrange(2**32), amount, jitter, way)
 
 
-def moments(steps: Sequence[PlannedFault]) -> Iterator[tuple[float, bool, PlannedFault]]:
+def starts_and_ends(steps: Sequence[PlannedFault]) -> Iterator[tuple[float, bool, PlannedFault]]:
     """(seconds, whether it begins, fault) in the order of time; at the same moment, ends come first."""
     every = [(step.at, True, step) for step in steps] + [(step.at + step.lasts, False, step) for step in steps]
     yield from sorted(every, key=lambda moment: (moment[0], moment[1], moment[2].number))

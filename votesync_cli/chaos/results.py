@@ -28,12 +28,16 @@ class Outcome:
     def to_json(self) -> dict[str, Any]:
         """For the record of a run."""
         return {
-            "step": self.number, "fault": self.fault, "nodes": list(self.nodes), "begun": round(self.begun, 3),
-            "ended": round(self.ended, 3), "skipped": self.skipped,
-        }  # fmt: skip
+            "step": self.number,
+            "fault": self.fault,
+            "nodes": list(self.nodes),
+            "begun": round(self.begun, 3),
+            "ended": round(self.ended, 3),
+            "skipped": self.skipped,
+        }
 
 
-class Entry(NamedTuple):
+class TimelineRow(NamedTuple):
     """A line of the time line; `ts` in Unix seconds."""
 
     ts: float
@@ -103,28 +107,34 @@ class ChaosResult:
         for outcome in self.outcomes:
             yield outcome.to_json()
         yield {
-            "verdict": self.verdict, "seed": self.seed, "seconds": self.seconds, "faults": self.injected,
-            "skipped": len(self.outcomes) - self.injected, **asdict(self.counts),
-            "wrong": list(self.wrong), "doubts": list(self.doubts), "record": str(self.record),
-        }  # fmt: skip
+            "verdict": self.verdict,
+            "seed": self.seed,
+            "seconds": self.seconds,
+            "faults": self.injected,
+            "skipped": len(self.outcomes) - self.injected,
+            **asdict(self.counts),
+            "wrong": list(self.wrong),
+            "doubts": list(self.doubts),
+            "record": str(self.record),
+        }
 
 
 def doubts_of(outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str]) -> tuple[str, ...]:
     """Why a run without a violation is inconclusive; empty if it is conclusive."""
-    found = []
+    doubts = []
     if all(outcome.skipped for outcome in outcomes):
-        found.append("no fault could be injected")
+        doubts.append("no fault could be injected")
     elif not counts.under_load:
-        found.append("no client sent anything while a fault was active")
+        doubts.append("no client sent anything while a fault was active")
     least = 10 * max(1, clients)
     if counts.acked < least:
-        found.append(f"only {counts.acked} messages were acknowledged, at least {least} are needed for a verdict")
+        doubts.append(f"only {counts.acked} messages were acknowledged, at least {least} are needed for a verdict")
     if unchecked:
-        found.append(f"not enough evidence to check {', '.join(unchecked)}")
-    return tuple(found)
+        doubts.append(f"not enough evidence to check {', '.join(unchecked)}")
+    return tuple(doubts)
 
 
-def time_line(entries: Sequence[Entry], around: Sequence[float], margin: float = 3.0, most: int = 80) -> Table:
+def time_line(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, most: int = 80) -> Table:
     """The entries in order, with the seconds since the first; only those near `around` (Unix seconds) where any is given."""
     ordered = sorted(entries)
     if around:

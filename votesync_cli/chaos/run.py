@@ -14,7 +14,7 @@ from node_runtime import platform
 from node_runtime.client.history import now_mono
 from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
 from votesync_cli.chaos.inject import ask_each, having
-from votesync_cli.chaos.plan import ROLES, PlannedFault, moments, requests, victims
+from votesync_cli.chaos.plan import ROLES, PlannedFault, requests, starts_and_ends, victims
 from votesync_cli.chaos.results import Outcome
 from votesync_cli.engines.base import ENDED, Engine
 from votesync_cli.engines.node_status import ask_nodes
@@ -32,7 +32,7 @@ _PERSIST = 10.0  # seconds for which restarting nodes is retried in the end
 class _Active:
     """A fault that has begun and not ended."""
 
-    chosen: tuple[Service, ...]
+    targets: tuple[Service, ...]
     begun: float
     mono: int
 
@@ -64,15 +64,15 @@ class ChaosRun:
             try:
                 self._inject_all()
             except KeyboardInterrupt:
-                said = "Interrupted: the faults are healed, and the cluster keeps running."
-                raise Interrupted(said, "Run `votesync verify` to check what it wrote.") from None
+                message = "Interrupted: the faults are healed, and the cluster keeps running."
+                raise Interrupted(message, "Run `votesync verify` to check what it wrote.") from None
             finally:
                 self.undo()
 
     def _inject_all(self) -> None:
         start = looked = time.monotonic()
         self._look()
-        for at, begins, fault in moments(self.plan):
+        for at, begins, fault in starts_and_ends(self.plan):
             while (left := start + at - time.monotonic()) > 0:
                 time.sleep(min(left, 0.5))
                 if left > 0.5 and time.monotonic() - looked > _LOOK_EVERY:
@@ -102,32 +102,32 @@ class ChaosRun:
 
     def _begin(self, fault: PlannedFault) -> None:
         try:
-            chosen = self._choose(fault)
-            if not chosen:
+            targets = self._choose(fault)
+            if not targets:
                 why = f"there is no {fault.target} right now" if fault.target in ROLES else "the target is already down"
                 self._skip(fault, why)
                 return
-            self._active[fault.number] = _Active(chosen, time.time(), now_mono())
-            self._inject(fault, chosen)
+            self._active[fault.number] = _Active(targets, time.time(), now_mono())
+            self._inject(fault, targets)
         except VotesyncError as error:
             self._active.pop(fault.number, None)
             self._skip(fault, error.message)
             return
-        say(f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.title for service in chosen)}, for {fault.lasts:g} s")
+        say(f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.title for service in targets)}, for {fault.lasts:g} s")
 
     def _choose(self, fault: PlannedFault) -> tuple[Service, ...]:
         services, roles = self.project.nodes, dict[str, int]()
         if fault.kind == "client":
             services = self.project.clients
         elif fault.target in ROLES:
-            found = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
-            roles = {fault.target: found[0]} if found else {}
-        chosen = (services[place] for place in victims(fault, roles, len(services)))
-        return tuple(service for service in chosen if service.name not in self._down)
+            holders = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
+            roles = {fault.target: holders[0]} if holders else {}
+        targets = (services[place] for place in victims(fault, roles, len(services)))
+        return tuple(service for service in targets if service.name not in self._down)
 
-    def _inject(self, fault: PlannedFault, chosen: Sequence[Service]) -> None:
+    def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> None:
         engine, project = self.engine, self.project
-        names = [service.name for service in chosen]
+        names = [service.name for service in targets]
         match fault.kind:
             case "kill" | "client":
                 self._stop(names, "start", lambda name: engine.kill(project, name))
@@ -137,7 +137,7 @@ class ChaosRun:
                 self._stop(names, "start", lambda name: engine.stop(project, name, 5.0))
             case _:
                 nodes = [node.id for node in project.nodes]
-                ask_each(engine, project, requests(fault, [service.id for service in chosen], nodes))
+                ask_each(engine, project, requests(fault, [service.id for service in targets], nodes))
 
     def _stop(self, names: Sequence[str], back: str, stop: Callable[[str], None]) -> None:
         """Stop these at the same time. A service whose stop failed may still be down, so it is restarted too.
@@ -153,7 +153,7 @@ class ChaosRun:
         if fault.number not in self._active:
             return
         if fault.kind not in FAULT_KINDS:
-            down = [service.name for service in self._active[fault.number].chosen if service.name in self._down]
+            down = [service.name for service in self._active[fault.number].targets if service.name in self._down]
             each(down, lambda name: self._bring_back(name, self._down[name]))
         self._close(fault.number)
 
@@ -171,7 +171,7 @@ class ChaosRun:
 
     def _close(self, number: int) -> None:
         active, fault = self._active.pop(number), self.plan[number - 1]
-        nodes = tuple(service.id for service in active.chosen)
+        nodes = tuple(service.id for service in active.targets)
         self._note(Outcome(number, fault.text, nodes, active.begun, time.time(), (active.mono, now_mono())))
 
     def _skip(self, fault: PlannedFault, why: str) -> None:
@@ -187,16 +187,16 @@ class ChaosRun:
 
     def _look(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
-        known = {service.name for service in self.project.services}  # others came with an `up` meanwhile, and may go with one
-        for found in self.engine.observe(self.project):
-            if found.state not in ENDED or found.service in self._down or found.service not in known:
+        planned = {service.name for service in self.project.services}  # others came with an `up` meanwhile, and may go with one
+        for observed in self.engine.observe(self.project):
+            if observed.state not in ENDED or observed.service in self._down or observed.service not in planned:
                 continue
-            if found.role == "node" and found.service not in self.ended_alone:
-                code = "" if found.exit_code is None else f" with exit code {found.exit_code}"
-                self.ended_alone[found.service] = f"{found.service} exited unexpectedly{code}"
-                say(f"{self.ended_alone[found.service]}!")
-            elif found.role == "client":
-                self._bring_back(found.service, "start")
+            if observed.role == "node" and observed.service not in self.ended_alone:
+                code = "" if observed.exit_code is None else f" with exit code {observed.exit_code}"
+                self.ended_alone[observed.service] = f"{observed.service} exited unexpectedly{code}"
+                say(f"{self.ended_alone[observed.service]}!")
+            elif observed.role == "client":
+                self._bring_back(observed.service, "start")
 
 
 @contextlib.contextmanager

@@ -72,43 +72,43 @@ def chaos(
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
     """
-    chosen = _kinds(kinds)
+    fault_kinds = _kinds(kinds)
     seed = secrets.randbelow(2**32) if seed is None else seed
     if dry_run:
         count = nodes or (len(read_project(common).nodes) if compose_file(common).exists() else 5)
-        steps = draw(seed, for_, count, count, chosen)
+        steps = draw(seed, for_, count, count, fault_kinds)
         return Answer((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule(steps)), [step.to_json() for step in steps])
     project = _started(common, nodes)
-    if not takes_faults(project) and not set(FAULT_KINDS).isdisjoint(chosen):
+    if not takes_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
             "Start it with `votesync up --faults`, or use --kinds kill,pause,stop,client.",
         )
     with open_engine(common, project) as engine:
         if project.links is not None:
-            chosen = tuple(kind for kind in chosen if kind not in INNER_KINDS)  # no access
-        steps = draw(seed, for_, len(project.nodes), len(project.clients), chosen)
+            fault_kinds = tuple(kind for kind in fault_kinds if kind not in INNER_KINDS)  # no access
+        steps = draw(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
         if not any("role" in (node.status or {}) for node in ask_nodes(engine, project, PATIENCE)):
             steps = without_roles(steps)
         return _run(engine, project, steps, seed, for_, drain)
 
 
 def _kinds(text: str | None) -> tuple[str, ...]:
-    chosen = tuple(dict.fromkeys(part.strip() for part in text.split(","))) if text is not None else KINDS
-    if not set(chosen) <= set(KINDS):
+    kinds = tuple(dict.fromkeys(part.strip() for part in text.split(","))) if text is not None else KINDS
+    if not set(kinds) <= set(KINDS):
         raise UsageError(f"--kinds cannot be {text!r}.", f"It must be a list of {', '.join(KINDS)}.")
-    return chosen
+    return kinds
 
 
 def _started(common: Common, nodes: int | None) -> ComposeProject:
     """The running project, which is started if necessary."""
     if compose_file(common).exists():
         with open_project(common) as (engine, project):
-            found = engine.observe(project)
-            if any(one.role == "node" for one in found):
+            services = engine.observe(project)
+            if any(one.role == "node" for one in services):
                 if nodes not in (None, len(project.nodes)):
                     raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
-                refuse_half(project, found)
+                refuse_half(project, services)
                 return project
     start_cluster(common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True))
     project = read_project(common)
@@ -116,12 +116,12 @@ def _started(common: Common, nodes: int | None) -> ComposeProject:
     return project
 
 
-def refuse_half(project: ComposeProject, found: Sequence[Observed]) -> None:
+def refuse_half(project: ComposeProject, services: Sequence[Observed]) -> None:
     """Refuse a cluster with nodes that are already down, since the verdict would be wrong.
 
     Raises: CommandFailed.
     """
-    states = {one.service: one.state for one in found}
+    states = {one.service: one.state for one in services}
     down = [f"{node.title} {state}" for node in project.nodes if (state := states.get(node.name, "missing")) != "running"]
     if down:
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", "Run `votesync up` to start them.")
@@ -135,7 +135,7 @@ def _run(
     say(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
     say(_text([schedule(steps)]).rstrip())
     engine.fetch(project)
-    load, since = judge.Load.begin(project), time.time()
+    load, since = judge.ClientTraffic.begin(project), time.time()
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
     run.carry_out()
     say("All faults are healed. Waiting for the nodes to write everything.")
@@ -152,9 +152,9 @@ def _run(
     if wrong:
         votes = judge.evidence_against(report)
         around = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = time_line(list(judge.entries(outcomes, events, votes)), around)
+        timeline = time_line(list(judge.timeline_rows(outcomes, events, votes)), around)
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
-    counts = judge.count(load, outcomes, events)
+    counts = judge.count_activity(load, outcomes, events)
     stuck = [f"{name} could not be restarted: {why}" for name, why in run.not_started.items()]
     unchecked = judge.unchecked(report) if project.links is None else []  # such nodes need not tell of their votes
     doubts = (*stuck, *doubts_of(outcomes, counts, len(project.clients), unchecked))

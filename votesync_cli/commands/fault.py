@@ -170,7 +170,7 @@ def move(common: Common, nodes: NodesArgument, how: How) -> FaultDone:
 def list_faults(common: Common) -> Answer:
     """List the active faults."""
     with open_project(common) as (engine, project):
-        return inject.listed(engine, project)
+        return inject.active_faults(engine, project)
 
 
 @fault.verb()

@@ -14,12 +14,11 @@ from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.report.clients import Clients, OrderReader, clients
-from votesync_cli.insight.report.markdown import markdown as as_markdown
-from votesync_cli.insight.report.model import Material
-from votesync_cli.insight.report.model import report as reported
+from votesync_cli.insight.report.markdown import report_markdown
+from votesync_cli.insight.report.model import Material, build_report
 from votesync_cli.insight.report.moments import canvas
-from votesync_cli.insight.report.page import html as as_html
-from votesync_cli.insight.report.plots import plots
+from votesync_cli.insight.report.page import report_html
+from votesync_cli.insight.report.plots import report_plots
 from votesync_cli.insight.report.tables import headline
 from votesync_cli.insight.timeline.verdict import mark
 from votesync_cli.project import project_files
@@ -61,15 +60,15 @@ def report(
       votesync report --run latest    the last recorded run
     """
     with case_to_show(common, run, Overrides(history, votes), PATIENCE) as case:
-        model = reported(_material(case))
+        model = build_report(_material(case))
     if html is None and markdown is None and not common.json:
         is_archive = run is not None and run.is_file()
         html = (Path() if case.directory is None or is_archive else case.directory) / store.REPORT
     if html is not None:
         template, style = (template_file(name).read_text(encoding="utf-8") for name in ("report.html.j2", "report.css"))
-        save_page(html, [as_html(model, template, style, plots(model))])
+        save_page(html, [report_html(model, template, style, report_plots(model))])
     if markdown is not None:
-        save_page(markdown, [as_markdown(model)])
+        save_page(markdown, [report_markdown(model)])
     # The exit code says that the report was written, whatever the verdict is.
     return Answer((" ".join(model.story), *headline(model)[1:]), list(model.to_json()))
 
@@ -77,40 +76,39 @@ def report(
 def _material(case: Case) -> Material:
     """Read the evidence and check the file. Raises: Inconclusive if there is nothing at all, OSError."""
     evidence = replace(case.evidence(keep_logs=True), notes=())  # the report has notes of its own
-    histories, found = evidence.histories, case.recording(clients=False)
-    has = {"file": case.file.is_file(), "histories": histories is not None, "votes": bool(found.events)}
+    histories, recording = evidence.histories, case.recording(clients=False)
+    has = {"file": case.file.is_file(), "histories": histories is not None, "votes": bool(recording.events)}
     if not any(has.values()):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             "Start a cluster with `votesync up`, or name a recorded run with --run.",
         )
-    people = clients(histories, found.base) if histories is not None else None
+    people = clients(histories, recording.base) if histories is not None else None
     order = OrderReader(histories, people.sends if people is not None else {})
     file = project_files.from_here(case.file)  # readers of the report have other directories
     verdict = check(file, evidence, case.size, observers=[order.feed]) if has["file"] else None
-    picture = canvas(found)
-    mark(picture, found, verdict.to_json() if verdict else (), case.lines())
+    picture = canvas(recording)
+    mark(picture, recording, verdict.to_json() if verdict else (), case.lines())
     return Material(
         title=case.title,
         source=str(file) if has["file"] else case.title,
-        recording=found,
+        recording=recording,
         clients=people,
         verdict=verdict,
         broken=tuple(picture.violations),
         order=order.result() if case.size else None,
         order_by="" if not case.size else "the file" if histories is None else "the histories",
         missing={name: note for name, note in MISSING.items() if not has[name]},
-        notes=tuple(_notes(case, found, people)),
+        notes=tuple(_notes(case, recording, people)),
         deeds=tuple(case.deeds()),
     )
 
 
-def _notes(case: Case, found: Recording, people: Clients | None) -> Iterator[str]:
+def _notes(case: Case, recording: Recording, people: Clients | None) -> Iterator[str]:
     if names := " and ".join(run.name for run in case.earlier):
         yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."
     if case.directory is not None:
         yield from case.notes
-    if found.by_wall:
-        yield f"{found.by_wall:,} events are placed by wall-clock time, since another machine logged them."
+    yield from recording.clock_notes
     if people is not None and people.by_wall:
         yield f"{people.by_wall:,} messages are placed by wall-clock time, since their client ran on another machine."

@@ -19,7 +19,7 @@ from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.gather import Budget
 from votesync_cli.runs.locate import as_directory, runs_of
-from votesync_cli.runs.results import Listed, details, listing, pruned, size_text
+from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_text
 from votesync_cli.verbs import Verbs
 
 runs = Verbs(
@@ -45,7 +45,7 @@ def list_runs(common: Common) -> Answer:
     """List the recorded runs."""
     place = runs_of(common)
     newest = store.latest(place)
-    return listing(str(place), [Listed.of(run, newest) for run in store.listed(place)])
+    return run_listing(str(place), [Listed.of(run, newest) for run in store.all_runs(place)])
 
 
 @runs.verb()
@@ -57,13 +57,13 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
       votesync runs show 2026-01-31
     """
     place = runs_of(common)
-    found = _chosen(place, run)
-    files = tuple((name, status.st_size) for name, status in store.files_of(found.path) if not name.startswith("."))
-    settings = _rows(found.path / store.SETTINGS)
-    listed = Listed.of(found, store.latest(place) if found.path.parent == place else None)
-    spoken = run if Path(run).exists() or (listed.latest and run == store.LATEST) else found.name
-    deeds = tuple(_rows(found.path / store.DEEDS))
-    return details(listed, settings[0] if settings else {}, store.verdict_of(found.path), deeds, files, spoken)
+    record = _named_run(place, run)
+    files = tuple((name, status.st_size) for name, status in store.files_of(record.path) if not name.startswith("."))
+    settings = _rows(record.path / store.SETTINGS)
+    listed = Listed.of(record, store.latest(place) if record.path.parent == place else None)
+    spoken = run if Path(run).exists() or (listed.latest and run == store.LATEST) else record.name
+    deeds = tuple(_rows(record.path / store.DEEDS))
+    return details(listed, settings[0] if settings else {}, store.verdict_of(record.path), deeds, files, spoken)
 
 
 @runs.verb()
@@ -74,7 +74,7 @@ def keep(
     """Record the run in progress now, without stopping it."""
     project = read_or_bare(common)
     with open_engine(common, project) as engine:
-        if not any(found.role == "node" for found in engine.observe(project)):
+        if not any(service.role == "node" for service in engine.observe(project)):
             raise CommandFailed(
                 f"Project {project.name} has no nodes on the {engine.name} engine.",
                 "Start them with `votesync up`, or list the recorded runs with `votesync runs`.",
@@ -108,20 +108,19 @@ def pack(
       votesync runs pack
       votesync runs pack latest -o homework.tar.gz
     """
-    from votesync_cli.runs.pack import archive_name
-    from votesync_cli.runs.pack import pack as packed
+    from votesync_cli.runs.pack import archive_name, pack_run
 
     place = runs_of(common)
-    found = _chosen(place, run)
-    if found.state == "open" and found.path.parent == place:
-        say(f"Run {found.name} is in progress. Recording its current state.")
+    record = _named_run(place, run)
+    if record.state == "open" and record.path.parent == place:
+        say(f"Run {record.name} is in progress. Recording its current state.")
         recorder.attempt("packing what was recorded earlier", lambda: keep(common))
-        found = store.read(found.path) or found
-    done = packed(found, output if output is not None else Path(archive_name(found)), force=force)
+        record = store.read(record.path) or record
+    done = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in done.left_out:
         say(f"note: {name} was skipped: its name is not valid on every system.")
     text = f"Wrote {done.path}: {done.files} files, {done.size:,} bytes, sha256 {done.sha256}."
-    facts = {"run": found.name, "file": str(done.path), "files": done.files, "bytes": done.size, "sha256": done.sha256}
+    facts = {"run": record.name, "file": str(done.path), "files": done.files, "bytes": done.size, "sha256": done.sha256}
     return Said("runs", text, facts | {"left_out": list(done.left_out)})
 
 
@@ -145,21 +144,21 @@ def prune(
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = age_of(older_than) if older_than is not None else None
     place = runs_of(common)
-    known = len(store.listed(place))
-    chosen = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
+    total = len(store.all_runs(place))
+    candidates = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
-        remove(chosen, place)
-    return pruned(chosen, known, done=yes)
+        remove(candidates, place)
+    return pruned(candidates, total, done=yes)
 
 
-def _chosen(place: Path, word: str) -> store.Run:
+def _named_run(place: Path, word: str) -> store.Run:
     """The run that a name, a directory or an archive refers to.
 
     Raises: UsageError, EnvironmentFault.
     """
     directory = as_directory(Path(word))
     if directory is None:
-        return store.find(word, place)
+        return store.find_run(word, place)
     run = store.read(directory.resolve())
     if run is None:
         raise UsageError(f"{word} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")

@@ -29,7 +29,7 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     """A row for each node, a line for each one with problems or faults, and the `warning` about the cluster, if any."""
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(map(_cells, nodes)), frozenset({"node", *_NUMBERS}))
-    notes = [f"{node.name}: {'; '.join(found)}." for node in nodes if (found := list(_notes(node)))]
+    notes = [f"{node.name}: {'; '.join(problems)}." for node in nodes if (problems := list(_notes(node)))]
     healthy = sum(1 for node in nodes if node.status is not None and node.status.get("healthy"))
     if any(node.status is not None and "role" not in node.status for node in nodes):
         notes.append("These nodes do not say more. To see their roles and progress, let them answer `status` (docs/NODES.md).")
@@ -38,10 +38,10 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
 
 
 def _cells(node: NodeStatus) -> tuple[str, ...]:
-    said = node.status or {}
-    lag = max(0, int(said["last"]) - int(said["decided"])) if {"last", "decided"} <= said.keys() else None
-    numbers = (lag if name == "lag" else said.get(name) for name in _NUMBERS)
-    role = str(said.get("role", "unknown")) if said else node.state if node.state != "running" else "unreachable"
+    reported = node.status or {}
+    lag = max(0, int(reported["last"]) - int(reported["decided"])) if {"last", "decided"} <= reported.keys() else None
+    numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
+    role = str(reported.get("role", "unknown")) if reported else node.state if node.state != "running" else "unreachable"
     return str(node.node), role, *("-" if number is None else str(number) for number in numbers)
 
 

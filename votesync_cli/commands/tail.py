@@ -28,8 +28,7 @@ from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs.case import Case
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import run_or_project
-from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, read_all
-from votesync_cli.views.follow import follow as follow_on
+from votesync_cli.views.follow import JsonOutput, LastRounds, Show, TailOutput, follow_logs, read_all
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -88,20 +87,22 @@ def tail(
     keep = _last(last, follow=follow)
     with open_engine(common, project) as engine:
         about = frozenset(project.find_node(name).id for name in node or ())
-        chosen = Selection(about, events, point_in_time(since, time.time()) if since else None)
-        return _live(common, engine, project, chosen, keep, follow=follow)
+        selection = Selection(about, events, point_in_time(since, time.time()) if since else None)
+        return _live(common, engine, project, selection, keep, follow=follow)
 
 
-def _live(common: Common, engine: Engine, project: ComposeProject, chosen: Selection, keep: int | None, *, follow: bool) -> int:
+def _live(
+    common: Common, engine: Engine, project: ComposeProject, selection: Selection, keep: int | None, *, follow: bool
+) -> int:
     """The last `keep` rounds of the cluster, then new ones if `follow`."""
     nodes = ask_nodes(engine, project, 1.0)
     names, ids = [node.service for node in nodes], [node.node for node in nodes]
     if project.links is not None and not any(decode(line) for name in names for line in last_lines(engine, project, name)):
-        return _plain(common, engine.logs(project, project.vote_loggers, follow=follow, since=chosen.since))
+        return _plain(common, engine.logs(project, project.vote_loggers, follow=follow, since=selection.since))
     stream = VoteStream(ids)
-    show = Show(stream, chosen, _output(common, ids, chosen), _past(keep, chosen))
-    since = chosen.since or 0.0
-    if keep is not None and not chosen.nodes and (not chosen.events or ROUND in chosen.events):
+    show = Show(stream, selection, _output(common, ids, selection), _past(keep, selection))
+    since = selection.since or 0.0
+    if keep is not None and not selection.nodes and (not selection.events or ROUND in selection.events):
         since = max(since, start_of_last_rounds(engine, project, _reach(keep)))
     lines = engine.logs(project, project.vote_loggers, follow=follow, since=since or None)
     if not follow:
@@ -111,10 +112,10 @@ def _live(common: Common, engine: Engine, project: ComposeProject, chosen: Selec
             stream.hush(node.node)
     sampler = Sampler(floor=0 if keep is None else max(0, _written(nodes) - _reach(keep)))
     if common.json:
-        return follow_on(lines, show, sampler, sample=False)
+        return follow_logs(lines, show, sampler, sample=False)
     if why := why_quiet(engine, project):
         say(f"{why} These were the last rounds:")
-    return follow_on(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+    return follow_logs(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
 
 
 def _plain(common: Common, lines: Iterable[LogLine]) -> int:
@@ -146,9 +147,9 @@ def _written_by_now(engine: Engine, project: ComposeProject, last: int) -> int:
         time.sleep(POLL)
 
 
-def _past(keep: int | None, chosen: Selection) -> LastRounds:
+def _past(keep: int | None, selection: Selection) -> LastRounds:
     """The last rounds; where only other events are asked for, the last of those."""
-    return LastRounds(keep, RoundView if not chosen.events or ROUND in chosen.events else Happening)
+    return LastRounds(keep, RoundView if not selection.events or ROUND in selection.events else Happening)
 
 
 def _reach(keep: int) -> int:
@@ -167,9 +168,11 @@ def _replay(
     if not nodes:
         raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
     end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
-    chosen = Selection(frozenset(_node_of(name, nodes) for name in names), events, point_in_time(since, end) if since else None)
-    show = Show(VoteStream(nodes), chosen, _output(common, nodes, chosen), _past(keep, chosen))
-    return read_all(case.logs.by_time(chosen.since), show)
+    selection = Selection(
+        frozenset(_node_of(name, nodes) for name in names), events, point_in_time(since, end) if since else None
+    )
+    show = Show(VoteStream(nodes), selection, _output(common, nodes, selection), _past(keep, selection))
+    return read_all(case.logs.by_time(selection.since), show)
 
 
 def _node_of(text: str, nodes: Sequence[int]) -> int:
@@ -178,18 +181,18 @@ def _node_of(text: str, nodes: Sequence[int]) -> int:
     Raises: UsageError.
     """
     match = re.fullmatch(r"(cluster_sync_)?(\d{1,4})", text)
-    found = int(match[2]) - bool(match[1]) if match else -1
-    if found not in nodes:
+    node = int(match[2]) - bool(match[1]) if match else -1
+    if node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
-    return found
+    return node
 
 
-def _output(common: Common, nodes: Sequence[int], chosen: Selection) -> Output:
+def _output(common: Common, nodes: Sequence[int], selection: Selection) -> TailOutput:
     if common.json:
         return JsonOutput()
     from votesync_cli.views.tail import output
 
-    return output(common, tuple(nodes), chosen.events)
+    return output(common, tuple(nodes), selection.events)
 
 
 def _events(names: Iterable[str]) -> frozenset[str]:

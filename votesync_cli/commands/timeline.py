@@ -12,7 +12,7 @@ from votesync_cli.actions.pages import diagram_of, run_page, save_page, votes_to
 from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.timeline.diagram import Choice, Timeline
+from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline
 from votesync_cli.insight.timeline.shiviz import shiviz as as_shiviz
 from votesync_cli.insight.timeline.svg import svg as as_svg
 from votesync_cli.insight.timeline.verdict import read_verdict
@@ -56,16 +56,16 @@ def timeline(
       votesync timeline --html run.html    a page to zoom and filter
     """
     with case_to_show(common, run, Overrides(history, votes)) as case:
-        found = votes_to_draw(case)
+        recording = votes_to_draw(case)
     rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
-    choice = _choice(found, rounds, last, clients=clients)
-    if rounds is not None and not any(map(choice.has, found.traces)):
-        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _spoken_of(found))
-    picture = diagram_of(case, found, rows, choice)
+    choice = _choice(recording, rounds, last, clients=clients)
+    if rounds is not None and not any(map(choice.has, recording.traces)):
+        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _spoken_of(recording))
+    picture = diagram_of(case, recording, rows, choice)
     if svg is None and html is None and shiviz is None:
         return _shown(picture, common)
     if html is not None:
-        save_page(html, [run_page(case, found, rows, picture)])
+        save_page(html, [run_page(case, recording, rows, picture)])
     if shiviz is not None:
         save_page(shiviz, as_shiviz(picture))
     if svg is not None:
@@ -79,7 +79,7 @@ def _write_svg(path: Path, picture: Timeline, title: str) -> None:
         say(f"The SVG has {len(picture.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which suits many.")
 
 
-def _choice(found: Recording, rounds: str | None, last: int | None, *, clients: bool) -> Choice:
+def _choice(recording: Recording, rounds: str | None, last: int | None, *, clients: bool) -> DiagramScope:
     """The rounds to draw.
 
     Raises: UsageError.
@@ -87,11 +87,11 @@ def _choice(found: Recording, rounds: str | None, last: int | None, *, clients: 
     if rounds is not None and last is not None:
         raise UsageError("--rounds and --last cannot be combined.", "Use one of them.")
     if last is not None:  # while the cluster runs, logs that were read later may tell of votes on newer rounds
-        known = sorted(index for index, trace in found.traces.items() if any(p.ballot for p in trace.proposals.values()))
-        is_behind = bool(known) and known[-1] < max(found.traces)
-        return Choice(known[-last] if len(known) >= last else None, known[-1] if is_behind else None, clients)
+        proposed = sorted(index for index, trace in recording.traces.items() if any(p.ballot for p in trace.proposals.values()))
+        is_behind = bool(proposed) and proposed[-1] < max(recording.traces)
+        return DiagramScope(proposed[-last] if len(proposed) >= last else None, proposed[-1] if is_behind else None, clients)
     if rounds is None:
-        return Choice(None, None, clients)
+        return DiagramScope(None, None, clients)
     match = re.fullmatch(r"(\d{1,15})?(\.\.|-)?(\d{1,15})?", rounds)
     if match is None or (match[1] is None and match[3] is None):
         raise UsageError(f"--rounds cannot be {rounds!r}.", "For example: --rounds 10..20")
@@ -99,12 +99,12 @@ def _choice(found: Recording, rounds: str | None, last: int | None, *, clients: 
     upto = int(match[3]) if match[3] else first if match[2] is None else None
     if first is not None and upto is not None:
         first, upto = sorted((first, upto))
-    return Choice(first, upto, clients)
+    return DiagramScope(first, upto, clients)
 
 
-def _spoken_of(found: Recording) -> str:
-    told = found.traces
-    return f"They cover rounds {min(told)} to {max(told)}." if told else "They contain no rounds."
+def _spoken_of(recording: Recording) -> str:
+    numbers = recording.traces
+    return f"They cover rounds {min(numbers)} to {max(numbers)}." if numbers else "They contain no rounds."
 
 
 def _verdict(path: Path) -> list[dict[str, Any]]:

@@ -22,8 +22,7 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.insight.lookup import explain_round
 from votesync_cli.insight.snapshot import Board, Meter, WhoResult, board
-from votesync_cli.insight.timeline.diagram import Choice, Timeline
-from votesync_cli.insight.timeline.diagram import timeline as drawn
+from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.result import Answer, Result, Table
 from votesync_cli.runs.case import Case
@@ -102,9 +101,9 @@ class Live:
         yield board(self.project.name, ask_nodes(self.engine, self.project, 2.0), Meter(), time.time())
         yield from _boards(self.engine, self.project, self.interval, Meter(SCROLLED), Sampler(above=40, shown=10), is_over)
 
-    def act(self, verb: str, chosen: Sequence[int]) -> Iterable[Result]:
+    def act(self, verb: str, nodes: Sequence[int]) -> Iterable[Result]:
         """Run a verb on nodes. `cut` takes two nodes as the link between them, `partition` isolates the nodes."""
-        words = [str(node) for node in chosen]
+        words = [str(node) for node in nodes]
         match verb:
             case "cut":
                 return [start_fault(self.common, ["cut", "<->".join(words)])]
@@ -124,7 +123,7 @@ class Live:
     def timeline(self, first: RoundView) -> Timeline:
         """Like `votesync timeline --rounds 7..`."""
         case = Case.live(self.project, self.engine)
-        return drawn(case.recording(clients=False, since=first.ts - MARGIN), Choice(first.round))
+        return draw_timeline(case.recording(clients=False, since=first.ts - MARGIN), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:
         """The last lines of a node's log, in words."""

@@ -79,8 +79,8 @@ verify.__doc__ = "\n".join([inspect.cleandoc(verify.__doc__ or ""), "", "\b", *r
 
 def _checked_copy(common: Common, file: Path, evidence: Evidence) -> Report:
     """Check a copy by what it says, whatever Windows, an editor or mail has done to it."""
-    with mended(file) as (text, found):
-        note = f"This copy has {' and '.join(found)}, and is judged by what it says." if found else ""
+    with mended(file) as (text, differences):
+        note = f"This copy has {' and '.join(differences)}, and is judged by what it says." if differences else ""
         evidence = replace(evidence, notes=(*evidence.notes, note) if note else evidence.notes)
         return replace(_checked(common, text, evidence, text.stat().st_size), file=str(file))
 

@@ -52,7 +52,7 @@ class LoadPlan:
         return [*command, "--size", str(self.size), "--for", f"{self.seconds:g}"]
 
 
-class Moment(NamedTuple):
+class BenchProgress(NamedTuple):
     """A live measurement: rates since the previous one, and totals since the start."""
 
     seconds: float
@@ -97,7 +97,7 @@ class FileMeter:
         self._bytes += len(data)
         self._rest = text[cut:]
 
-    def look(self, seconds: float) -> Moment:
+    def look(self, seconds: float) -> BenchProgress:
         """Measure, `seconds` after the start."""
         before, totals, rounds, size = self._seen
         passed = max(seconds - before, 1e-6)
@@ -105,10 +105,15 @@ class FileMeter:
         rate = sum(one for one, _ in per_node.values())
         self._rates.append(rate)
         self._seen = (seconds, dict(self._totals), self._rounds, self._bytes)
-        return Moment(
-            seconds, per_node, rate, (self._rounds - rounds) / passed, (self._bytes - size) / passed,
-            sum(self._totals.values()), tuple(self._rates),
-        )  # fmt: skip
+        return BenchProgress(
+            seconds,
+            per_node,
+            rate,
+            (self._rounds - rounds) / passed,
+            (self._bytes - size) / passed,
+            sum(self._totals.values()),
+            tuple(self._rates),
+        )
 
 
 def _begins(text: bytes, pattern: bytes, before: int) -> int:
@@ -133,23 +138,23 @@ class BenchResult:
     @property
     def page(self) -> tuple[Part, ...]:
         """Rate, latencies, histogram and errors."""
-        said = self.report
-        each = f"{said['in_flight']} in flight each" if said["in_flight"] > 1 else "one in flight each"
+        report = self.report
+        each = f"{report['in_flight']} in flight each" if report["in_flight"] > 1 else "one in flight each"
         head = (
-            f"{said['rate']:,.0f} messages/s acknowledged: {said['clients']} clients, {each}, {said['size']} bytes, "
-            f"{said['seconds']:g} s, {self.nodes} nodes, writer {self.writer}."
+            f"{report['rate']:,.0f} messages/s acknowledged: {report['clients']} clients, {each}, {report['size']} bytes, "
+            f"{report['seconds']:g} s, {self.nodes} nodes, writer {self.writer}."
         )
         names = (("p50", "p50_us"), ("p90", "p90_us"), ("p99", "p99_us"), ("p99.9", "p999_us"), ("max", "max_us"))
-        latencies = "  ".join(f"{name} {duration(said[key])}" for name, key in names)
+        latencies = "  ".join(f"{name} {duration(report[key])}" for name, key in names)
         parts: list[Part] = [head, f"latency  {latencies}", "", self.histogram()]
-        if said["errors"]:
-            told = ", ".join(f"{code} {count:,}" for code, count in sorted(said["errors"].items()))
-            parts += ["", f"Clients had to reconnect: {told}."]
-        if said["unknown"]:
-            parts += ["", f"{said['unknown']:,} messages were not acknowledged within 3 s of the end; their fate is unknown."]
-        sent = said["acked"] + said["unknown"]
-        if said.get("noted", sent) < sent:
-            left_out = f"{sent - said['noted']:,} of {sent:,}"
+        if report["errors"]:
+            error_counts = ", ".join(f"{code} {count:,}" for code, count in sorted(report["errors"].items()))
+            parts += ["", f"Clients had to reconnect: {error_counts}."]
+        if report["unknown"]:
+            parts += ["", f"{report['unknown']:,} messages were not acknowledged within 3 s of the end; their fate is unknown."]
+        sent = report["acked"] + report["unknown"]
+        if report.get("noted", sent) < sent:
+            left_out = f"{sent - report['noted']:,} of {sent:,}"
             parts += ["", f"`votesync verify` cannot check {left_out} messages: its history has no room for them."]
         return tuple(parts)
 
@@ -169,15 +174,17 @@ class BenchResult:
 
 def coarse(rows: Sequence[Sequence[int]]) -> list[tuple[int, int]]:
     """Rebin a histogram with the limits 1, 2, 5, 10 …, or every third of them if there are too many."""
-    found: Counter[int] = Counter()
+    counts: Counter[int] = Counter()
     for upper, count in rows:
-        found[next(limit for limit in round_numbers() if limit >= upper)] += count
-    if not found:
+        counts[next(limit for limit in round_numbers() if limit >= upper)] += count
+    if not counts:
         return []
-    limits = [limit for limit in itertools.takewhile(lambda limit: limit <= max(found), round_numbers()) if limit >= min(found)]
+    limits = [
+        limit for limit in itertools.takewhile(lambda limit: limit <= max(counts), round_numbers()) if limit >= min(counts)
+    ]
     step = 1 if len(limits) <= ROWS else 3
     parts = [limits[start : start + step] for start in range(0, len(limits), step)]
-    return [(part[-1], sum(found[limit] for limit in part)) for part in parts]
+    return [(part[-1], sum(counts[limit] for limit in part)) for part in parts]
 
 
 def report_of(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
@@ -187,14 +194,14 @@ def report_of(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
     """
     lines = stdout.decode(errors="replace").strip().splitlines()
     try:
-        said = json.loads(lines[-1]) if lines else None
+        report = json.loads(lines[-1]) if lines else None
     except ValueError:
-        said = None
-    if isinstance(said, dict) and "histogram" in said:
-        return said
+        report = None
+    if isinstance(report, dict) and "histogram" in report:
+        return report
     words = stderr.decode(errors="replace").strip().splitlines()
-    told = words[-1] if words else f"exit code {code} and no output"
+    reason = words[-1] if words else f"exit code {code} and no output"
     raise CommandFailed(
-        f"The load generator failed: {told}.",
+        f"The load generator failed: {reason}.",
         "Is the cluster up (`votesync status`)? If the nodes run an older image, run `votesync up` again.",
     )

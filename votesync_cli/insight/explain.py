@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced
@@ -24,7 +24,7 @@ STEPS = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted"
 _NAMES = {"happening": "meanwhile", "acked": "answered"}
 
 
-class Step(NamedTuple):
+class ExplainedStep(NamedTuple):
     """One step at time `t`. `sure` is False if the time is an estimate."""
 
     t: int
@@ -51,7 +51,7 @@ class Explanation:
     place: FileRound | None
     message: Sent | None
     trace: RoundTrace | None
-    steps: tuple[Step, ...]
+    steps: tuple[ExplainedStep, ...]
     waits: tuple[Wait, ...]
     why: tuple[str, ...]
     missing: tuple[str, ...]
@@ -87,7 +87,7 @@ class Explanation:
             parts += ["", Table(("waited", ""), rows, frozenset({"waited"}), bars)]
         return (*parts, *(text for sentence in self.missing for text in ("", sentence)))
 
-    def _cells(self, step: Step) -> tuple[str, str, str]:
+    def _cells(self, step: ExplainedStep) -> tuple[str, str, str]:
         about = "" if step.sure else "~"
         return about + duration(step.t - self.zero), _NAMES.get(step.kind, step.kind), step.text
 
@@ -95,13 +95,21 @@ class Explanation:
         """One object."""
         zero, place, trace = self.zero, self.place, self.trace
         block = place.block if place else None
-        proposals = [*replaced(trace), *([trace.chosen] if trace.chosen else [])] if trace else []
+        proposals = [*replaced(trace), *([trace.winner] if trace.winner else [])] if trace else []
         yield {
-            "question": self.question, "round": self.round,
-            "block": _block_json(block), "message": _message_json(self.message, zero),
-            "file": None if place is None else {
-                "first_line": place.first, "last_line": place.last, "start": place.start, "end": place.end,
-                "blocks": len(place.blocks), "position": place.blocks.index(block) + 1 if block else None,
+            "question": self.question,
+            "round": self.round,
+            "block": _block_json(block),
+            "message": _message_json(self.message, zero),
+            "file": None
+            if place is None
+            else {
+                "first_line": place.first,
+                "last_line": place.last,
+                "start": place.start,
+                "end": place.end,
+                "blocks": len(place.blocks),
+                "position": place.blocks.index(block) + 1 if block else None,
             },
             "ballots": [_ballot_json(trace, proposal, zero) for proposal in proposals if trace],
             "turns": [_held_json(held, zero) for held in (holds(trace) if trace else [])],
@@ -111,34 +119,35 @@ class Explanation:
             ],
             "waits": [wait._asdict() for wait in self.waits],
             "longest": self.longest._asdict() if self.longest else None,
-            "why": list(self.why), "missing": list(self.missing),
-        }  # fmt: skip
+            "why": list(self.why),
+            "missing": list(self.missing),
+        }
 
 
-def explain(
-    question: str, found: Recording, trace: RoundTrace | None, place: FileRound | None, message: Sent | None
+def build_explanation(
+    question: str, recording: Recording, trace: RoundTrace | None, place: FileRound | None, message: Sent | None
 ) -> Explanation:
     """Compose the answer."""
     hold = _hold_of(trace, place.block if place else None) if trace else None
     steps = sorted([*_client_steps(message), *(_round_steps(trace, hold) if trace else [])], key=lambda step: step.t)
-    every = sorted([*steps, *_between(found, steps, trace)], key=lambda step: (step.t, STEPS.index(step.kind)))
-    spent = tuple(_waits(message, trace, hold, [e for e in found.events if isinstance(e, Leader | Timeout)]))
+    every = sorted([*steps, *_between(recording, steps, trace)], key=lambda step: (step.t, STEPS.index(step.kind)))
+    spent = tuple(_waits(message, trace, hold, [e for e in recording.events if isinstance(e, Leader | Timeout)]))
     index = trace.round if trace else message.round if message else None
     why = [*_why_there(index, place, message), *(_why_then(trace, hold, place) if trace else ()), *_longest(spent)]
-    missing = tuple(_missing(found, trace, message, place))
+    missing = tuple(_missing(recording, trace, message, place))
     return Explanation(question, index, place, message, trace, tuple(every), spent, tuple(why), missing)
 
 
 def _hold_of(trace: RoundTrace, block: Block | None) -> Held | None:
     """The hold under which the block was written, or the last one of the round."""
-    found = holds(trace)
-    if not found or block is None:
-        return found[-1] if found else None
-    last = max(held.grant.attempt for held in found)
+    all_holds = holds(trace)
+    if not all_holds or block is None:
+        return all_holds[-1] if all_holds else None
+    last = max(held.grant.attempt for held in all_holds)
     for grant in reversed(trace.grants):
         for number, turn in enumerate(grant.turns, grant.turn):
             if turn.start <= block.offset < turn.end:
-                fitting = [held for held in found if held.turn <= number <= held.upto]
+                fitting = [held for held in all_holds if held.turn <= number <= held.upto]
                 return max(fitting, key=lambda held: (held.sure, held.grant.attempt == last, held.end), default=None)
     return None
 
@@ -146,50 +155,50 @@ def _hold_of(trace: RoundTrace, block: Block | None) -> Held | None:
 # --- steps ---
 
 
-def _client_steps(message: Sent | None) -> Iterator[Step]:
+def _client_steps(message: Sent | None) -> Iterator[ExplainedStep]:
     if message is None:
         return
     for number, (t, node) in enumerate(message.tries):
         word = "sent it to" if number == 0 else "sent it again, to"
-        yield Step(t, "sent", node, f"client {message.session} {word} node {node}")
+        yield ExplainedStep(t, "sent", node, f"client {message.session} {word} node {node}")
     if message.answered is not None:
-        told = {"ok": "received the acknowledgement", "fail": f"received a rejection ({message.code})"}
-        text = f"client {message.session} {told.get(message.outcome, 'ended without an answer')}"
-        yield Step(message.answered, "acked", message.tries[-1][1], text)
+        outcomes = {"ok": "received the acknowledgement", "fail": f"received a rejection ({message.code})"}
+        text = f"client {message.session} {outcomes.get(message.outcome, 'ended without an answer')}"
+        yield ExplainedStep(message.answered, "acked", message.tries[-1][1], text)
 
 
-def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[Step]:
+def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep]:
     for proposal in replaced(trace):
         if (start := proposed_at(proposal)) is not None:
-            what = "it" if trace.chosen is None else "another version"
+            what = "it" if trace.winner is None else "another version"
             text = f"node {proposal.leader} proposed {what} in term {proposal.term}, which was not decided"
-            yield Step(start, "replaced", proposal.leader, text)
-    if trace.chosen is not None:
-        yield from _ballot_steps(trace, trace.chosen)
-    yield from (Step(grant.t, "granted", grant.node, past(grant) or "") for grant in trace.grants)
-    yield from (Step(stall.t, "stalled", stall.node, phrase(stall)) for stall in trace.timeouts)
+            yield ExplainedStep(start, "replaced", proposal.leader, text)
+    if trace.winner is not None:
+        yield from _ballot_steps(trace, trace.winner)
+    yield from (ExplainedStep(grant.t, "granted", grant.node, past(grant) or "") for grant in trace.grants)
+    yield from (ExplainedStep(stall.t, "stalled", stall.node, phrase(stall)) for stall in trace.timeouts)
     for held in holds(trace):
         if held.stale is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
-            yield Step(held.stale.t, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text} {harmless}")
+            yield ExplainedStep(held.stale.t, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text} {harmless}")
         elif held.sure or held == hold:
-            yield Step(held.end, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text}", held.sure)
-    yield from (Step(report.t, "written", report.node, past(report) or "") for report in trace.written[:1])
+            yield ExplainedStep(held.end, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text}", held.sure)
+    yield from (ExplainedStep(report.t, "written", report.node, past(report) or "") for report in trace.written[:1])
 
 
-def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[Step]:
+def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedStep]:
     if (start := proposed_at(proposal)) is not None:
         of = f" with {some(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
-        yield Step(start, "proposed", proposal.leader, f"node {proposal.leader} proposed round {trace.round}{of}")
+        yield ExplainedStep(start, "proposed", proposal.leader, f"node {proposal.leader} proposed round {trace.round}{of}")
     for cast in casts(trace, proposal):
         if cast.t is not None:
             is_needless = _is_needless(cast, proposal)
             # A leader does not log votes that come after the round was written: only when they were sent is known.
-            known = [*trace.written[:1], proposal.decided] if is_needless else []
-            at = max([cast.t, *(event.t for event in known if event is not None)])
-            yield Step(at, "vote", cast.node, _voted(cast, proposal), not is_needless)
+            endings = [*trace.written[:1], proposal.decided] if is_needless else []
+            at = max([cast.t, *(event.t for event in endings if event is not None)])
+            yield ExplainedStep(at, "vote", cast.node, _voted(cast, proposal), not is_needless)
     if proposal.decided is not None:
-        yield Step(proposal.decided.t, "decided", proposal.decided.node, past(proposal.decided) or "")
+        yield ExplainedStep(proposal.decided.t, "decided", proposal.decided.node, past(proposal.decided) or "")
 
 
 def _is_needless(cast: Cast, proposal: Proposal) -> bool:
@@ -207,17 +216,19 @@ def _voted(cast: Cast, proposal: Proposal) -> str:
     return f"node {cast.node}{own} voted {word}{disk}{late}{needless}"
 
 
-def _between(found: Recording, steps: Sequence[Step], trace: RoundTrace | None) -> Iterator[Step]:
+def _between(recording: Recording, steps: Sequence[ExplainedStep], trace: RoundTrace | None) -> Iterator[ExplainedStep]:
     """Elections, lost nodes and faults that may have delayed the round."""
     if not steps:
         return
     start, end = steps[0].t, max(step.t for step in steps if step.kind != "vote")
-    for event in found.events:
+    for event in recording.events:
         if start <= event.t <= end and not isinstance(event, AboutRound) and (text := past(event)) is not None:
-            yield Step(event.t, "happening", event.node, text)
-    for since, until, node in found.paused:
+            yield ExplainedStep(event.t, "happening", event.node, text)
+    for since, until, node in recording.paused:
         if since <= end and until >= start:
-            yield Step(max(since, start), "happening", node, f"node {node} was paused manually for {duration(until - since)}")
+            yield ExplainedStep(
+                max(since, start), "happening", node, f"node {node} was paused manually for {duration(until - since)}"
+            )
 
 
 # --- what it waited for ---
@@ -228,13 +239,13 @@ def _waits(message: Sent | None, trace: RoundTrace | None, hold: Held | None, tu
 
     `turns` are the elections and the stalled turns of the run.
     """
-    chosen = trace.chosen if trace else None
+    winner = trace.winner if trace else None
     grants = trace.grants if trace else []
     again = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
     stages: list[tuple[str, int | None]] = [
         ("sent", message.invoked if message else None),
-        ("proposed", proposed_at(chosen) if chosen else None),
-        ("decided", chosen.decided.t if chosen and chosen.decided else None),
+        ("proposed", proposed_at(winner) if winner else None),
+        ("decided", winner.decided.t if winner and winner.decided else None),
         ("granted", min((grant.t for grant in grants), default=None)),
         ("anew", min(again, default=None)),
         ("turn", hold.start if hold and hold.turn else None),
@@ -242,8 +253,8 @@ def _waits(message: Sent | None, trace: RoundTrace | None, hold: Held | None, tu
         ("acked", message.answered if message and message.outcome == "ok" else None),
         ("written", trace.written[0].t if message is None and trace and trace.written else None),
     ]
-    known = [(name, t) for name, t in stages if t is not None]
-    for (before, start), (name, end) in itertools.pairwise(known):
+    timed = [(name, t) for name, t in stages if t is not None]
+    for (before, start), (name, end) in itertools.pairwise(timed):
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
         else:
@@ -277,10 +288,10 @@ def _reason(name: str, trace: RoundTrace | None, hold: Held | None, meanwhile: S
 
 def _slowest(trace: RoundTrace | None) -> str:
     """The vote that completed the majority, and how long its journal took."""
-    chosen = trace.chosen if trace else None
-    if trace is None or chosen is None or chosen.decided is None:
+    winner = trace.winner if trace else None
+    if trace is None or winner is None or winner.decided is None:
         return ""
-    counted = [cast for cast in casts(trace, chosen) if cast.node in chosen.decided.votes]
+    counted = [cast for cast in casts(trace, winner) if cast.node in winner.decided.votes]
     if not counted:
         return ""
     last = counted[-1]
@@ -293,13 +304,13 @@ def _slowest(trace: RoundTrace | None) -> str:
 
 def _why_then(trace: RoundTrace, hold: Held | None, place: FileRound | None) -> Iterator[str]:
     """Who proposed, decided and wrote the round."""
-    chosen = trace.chosen
-    if chosen is not None and chosen.decided is not None:
-        voters = sorted(chosen.decided.votes)
+    winner = trace.winner
+    if winner is not None and winner.decided is not None:
+        voters = sorted(winner.decided.votes)
         who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}" if len(voters) > 1 else "its only node"
-        proposed = f"Round {trace.round} was proposed by node {chosen.leader} in term {chosen.term}"
-        yield f"{proposed} and decided by the votes of {who}, {duration(chosen.decided.quorum_us)} later."
-    if chosen is None:
+        proposed = f"Round {trace.round} was proposed by node {winner.leader} in term {winner.term}"
+        yield f"{proposed} and decided by the votes of {who}, {duration(winner.decided.quorum_us)} later."
+    if winner is None:
         yield f"Round {trace.round} is not in the file. {_in_vain(trace)}"
     elif others := replaced(trace):
         terms = ", ".join(str(proposal.term) for proposal in others)
@@ -375,40 +386,38 @@ def _named(other: Block, block: Block) -> str:
     return f"that of client {other.session} at node {other.node}, whose time is {when}"
 
 
-def _missing(found: Recording, trace: RoundTrace | None, message: Sent | None, place: FileRound | None) -> Iterator[str]:
-    if not found.events:
+def _missing(recording: Recording, trace: RoundTrace | None, message: Sent | None, place: FileRound | None) -> Iterator[str]:
+    if not recording.events:
         yield "There are no vote logs, so ballots and turns are unknown: pass them with --votes or --run."
     elif trace is None:
         yield "The vote logs do not cover this round."
-    elif trace.chosen is not None and trace.chosen.ballot is None:
+    elif trace.winner is not None and trace.winner.ballot is None:
         yield "This round's ballot is in no log: its leader was killed before logging it, or the logs start later."
     if message is None and place is not None and place.block is not None:
         client = place.block.session
         yield f"No history has a message of client {client} with this time and text: when it was sent is unknown."
-    if found.by_wall:
-        yield f"{found.by_wall:,} events are placed by wall-clock time, since another machine logged them: compare with care."
+    yield from recording.clock_notes
 
 
 # --- JSON ---
 
 
 def _block_json(block: Block | None) -> dict[str, Any] | None:
-    if block is None:
-        return None
-    return {
-        "line": block.line, "offset": block.offset, "node": block.node, "session": block.session,
-        "number": block.number, "time": block.time, "text": block.text,
-    }  # fmt: skip
+    return {name: value for name, value in asdict(block).items() if name != "body"} if block else None
 
 
 def _message_json(message: Sent | None, zero: int) -> dict[str, Any] | None:
     if message is None:
         return None
     return {
-        "session": message.session, "seq": message.seq, "time": message.time, "text": message.text,
-        "sent": [{"us": t - zero, "node": node} for t, node in message.tries], "outcome": message.outcome or None,
+        "session": message.session,
+        "seq": message.seq,
+        "time": message.time,
+        "text": message.text,
+        "sent": [{"us": t - zero, "node": node} for t, node in message.tries],
+        "outcome": message.outcome or None,
         "answered_us": None if message.answered is None else message.answered - zero,
-    }  # fmt: skip
+    }
 
 
 def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, Any]:
@@ -417,19 +426,35 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, 
 
     ballot, decided = proposal.ballot, proposal.decided
     return {
-        "term": proposal.term, "leader": proposal.leader, "digest": proposal.digest, "us": at(proposed_at(proposal)),
-        "count": ballot.count if ballot else None, "decided": proposal is trace.chosen and decided is not None,
+        "term": proposal.term,
+        "leader": proposal.leader,
+        "digest": proposal.digest,
+        "us": at(proposed_at(proposal)),
+        "count": ballot.count if ballot else None,
+        "decided": proposal is trace.winner and decided is not None,
         "decided_us": at(decided.t) if decided else None,
         "votes": [
-            {"node": cast.node, "ok": cast.ok, "reason": cast.vote.reason if cast.vote else "yes", "left_us": at(cast.left),
-             "counted_us": at(cast.came), "persist_us": cast.persist_us}
+            {
+                "node": cast.node,
+                "ok": cast.ok,
+                "reason": cast.vote.reason if cast.vote else "yes",
+                "left_us": at(cast.left),
+                "counted_us": at(cast.came),
+                "persist_us": cast.persist_us,
+            }
             for cast in casts(trace, proposal)
         ],
-    }  # fmt: skip
+    }
 
 
 def _held_json(held: Held, zero: int) -> dict[str, Any]:
     return {
-        "turn": held.turn, "upto": held.upto, "writer": held.writer, "from": held.giver, "attempt": held.grant.attempt,
-        "start_us": held.start - zero, "end_us": held.end - zero, "sure": held.sure,
-    }  # fmt: skip
+        "turn": held.turn,
+        "upto": held.upto,
+        "writer": held.writer,
+        "from": held.giver,
+        "attempt": held.grant.attempt,
+        "start_us": held.start - zero,
+        "end_us": held.end - zero,
+        "sure": held.sure,
+    }

@@ -58,7 +58,7 @@ class Grid(NamedTuple):
         return self.start + part * self.width
 
 
-def grid(start: int, end: int, most: int = PARTS) -> Grid:
+def time_grid(start: int, end: int, most: int = PARTS) -> Grid:
     """Divide the time from `start` to `end` into at most `most` parts of a round width."""
     span = max(1, end - start)
     width = next(width for width in round_numbers() if span // width < most)
@@ -111,7 +111,7 @@ def _edge(number: int) -> int:
 def inversions(values: Iterable[int]) -> int:
     """The number of pairs in descending order. Fast if the values are nearly sorted."""
     runs = _ascending(list(values))
-    found = 0
+    pairs = 0
     while len(runs) > 1:
         merged = []
         for place in range(0, len(runs) - 1, 2):
@@ -119,10 +119,10 @@ def inversions(values: Iterable[int]) -> int:
             start = bisect_right(left, right[0])
             for value in right[: bisect_left(right, left[-1])]:
                 start = bisect_right(left, value, start)
-                found += len(left) - start
+                pairs += len(left) - start
             merged.append(sorted(left + right))  # two ascending runs: a merge
         runs = merged + runs[len(merged) * 2 :]
-    return found
+    return pairs
 
 
 def _ascending(values: list[int]) -> list[list[int]]:

@@ -94,13 +94,22 @@ class NodeLine:
         """The node without its links, which the board has, and without `written`, of which it has the greatest."""
         vote = None if self.vote is None else {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
         return {
-            "node": self.node, "service": self.service, "state": self.state, "role": self.role, "term": self.term,
-            "leader": self.leader, "vote": vote, "queue": self.queue, "lag": self.lag, "last": self.last,
-            "healthy": self.healthy, "why": self.why,
-        }  # fmt: skip
+            "node": self.node,
+            "service": self.service,
+            "state": self.state,
+            "role": self.role,
+            "term": self.term,
+            "leader": self.leader,
+            "vote": vote,
+            "queue": self.queue,
+            "lag": self.lag,
+            "last": self.last,
+            "healthy": self.healthy,
+            "why": self.why,
+        }
 
 
-class Turn(NamedTuple):
+class CurrentTurn(NamedTuple):
     """The current turn; `attempt` counts how often it was granted again."""
 
     round: int
@@ -122,7 +131,7 @@ class Board:
     leader: int | None
     written: int | None
     round: int | None
-    turn: Turn | None
+    turn: CurrentTurn | None
     waiting: tuple[int, ...]
     nodes: tuple[NodeLine, ...]
     rounds_s: float
@@ -161,17 +170,25 @@ class Board:
         """The current writer, the next ones, and the last round."""
         last = self.last_written
         return {
-            "holder": self.turn._asdict() if self.turn else None, "waiting": list(self.waiting),
+            "holder": self.turn._asdict() if self.turn else None,
+            "waiting": list(self.waiting),
             "last_written": {"round": last.round, "writers": list(last.writers)} if last else None,
-        }  # fmt: skip
+        }
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """One object."""
         quorum = self.quorum[1:] if self.quorum else (None, None, None)
         yield {
-            "project": self.project, "ts": self.ts, "term": self.term, "leader": self.leader, "round": self.round,
-            "written": self.written, "healthy": self.healthy, **self.turn_json(),
-            "rounds_s": round(self.rounds_s, 2), "messages_s": round(self.messages_s, 2),
+            "project": self.project,
+            "ts": self.ts,
+            "term": self.term,
+            "leader": self.leader,
+            "round": self.round,
+            "written": self.written,
+            "healthy": self.healthy,
+            **self.turn_json(),
+            "rounds_s": round(self.rounds_s, 2),
+            "messages_s": round(self.messages_s, 2),
             "quorum_us": dict(zip(("p50", "p99", "max"), quorum, strict=True)),
             "history_us": list(self.history),
             "nodes": [node.to_json() for node in self.nodes],
@@ -179,7 +196,7 @@ class Board:
             "missed": [{"leader": of, "node": node, "rounds": many} for (of, node), many in sorted(self.missed.items())],
             "faults": [{"node": node, **rule.to_json()} for node, rule in self.faults],
             "events": [happening.to_json() for happening in self.happenings],
-        }  # fmt: skip
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,21 +246,21 @@ class WhoResult:
 
 def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float, quiet: str = "") -> Board:
     """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
-    known = [(node.node, node.status) for node in nodes if node.status]
+    statuses = [(node.node, node.status) for node in nodes if node.status]
     # The leader is the node in the highest term that claims to lead a majority.
-    leading = [(node, said) for node, said in known if said.get("role") == "leader" and said.get("healthy")]
-    leader, said = max(leading, key=lambda one: one[1].get("term", 0), default=(None, {}))
-    holder, recent = said.get("holder"), meter.recent(now)
+    leading = [(node, status) for node, status in statuses if status.get("role") == "leader" and status.get("healthy")]
+    leader, status = max(leading, key=lambda one: one[1].get("term", 0), default=(None, {}))
+    holder, recent = status.get("holder"), meter.recent(now)
     return Board(
         project=project,
         ts=now,
-        term=said.get("term"),
+        term=status.get("term"),
         leader=leader,
-        written=max((answer["written"] for _, answer in known if "written" in answer), default=None),
-        round=max((answer["decided"] for _, answer in known if "decided" in answer), default=None),
-        turn=Turn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0)) if holder else None,
-        waiting=tuple(said.get("waiting", ())) if holder else (),
-        nodes=tuple(_line(node, said.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
+        written=max((answer["written"] for _, answer in statuses if "written" in answer), default=None),
+        round=max((answer["decided"] for _, answer in statuses if "decided" in answer), default=None),
+        turn=CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0)) if holder else None,
+        waiting=tuple(status.get("waiting", ())) if holder else (),
+        nodes=tuple(_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
         rounds_s=sum(ended.rounds for ended in recent) / WINDOW,
         messages_s=sum(ended.messages for ended in recent) / WINDOW,
         quorum=spread(ended.quorum_us for ended in recent if ended.quorum_us is not None),
@@ -258,21 +275,21 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
 
 def _line(node: NodeStatus, link: Mapping[str, Any], meter: Meter) -> NodeLine:
     """`link` is the leader's status of its link to this node."""
-    said: Mapping[str, Any] = node.status or {}
+    status: Mapping[str, Any] = node.status or {}
     lag = link.get("lag") if link.get("match") != 0 else None  # unknown until the node has answered the leader
     return NodeLine(
         node=node.node,
         service=node.service,
         state=node.state,
-        role=said.get("role", "unknown") if said else "-",
-        term=said.get("term"),
-        leader=said.get("leader"),
+        role=status.get("role", "unknown") if status else "-",
+        term=status.get("term"),
+        leader=status.get("leader"),
         vote=meter.votes.get(node.node),
-        queue=said.get("queue"),
-        lag=0 if said.get("role") == "leader" else lag,
-        last=said.get("last"),
-        written=said.get("written"),
-        healthy=bool(said.get("healthy")) if said else None,
-        why=str(said.get("why") or "") if said else node.problem,
-        links={int(peer): bool(link.get("connected")) for peer, link in said.get("peers", {}).items()},
+        queue=status.get("queue"),
+        lag=0 if status.get("role") == "leader" else lag,
+        last=status.get("last"),
+        written=status.get("written"),
+        healthy=bool(status.get("healthy")) if status else None,
+        why=str(status.get("why") or "") if status else node.problem,
+        links={int(peer): bool(link.get("connected")) for peer, link in status.get("peers", {}).items()},
     )

@@ -106,30 +106,30 @@ def turns_text(turn: int, upto: int) -> str:
 
 def proposed_at(proposal: Proposal) -> int | None:
     """When the leader proposed it."""
-    known = [proposal.ballot.t] if proposal.ballot else []
+    times = [proposal.ballot.t] if proposal.ballot else []
     if proposal.decided is not None:
-        known.append(proposal.decided.t - proposal.decided.quorum_us)
-    return min(known, default=None)
+        times.append(proposal.decided.t - proposal.decided.quorum_us)
+    return min(times, default=None)
 
 
 def spell_of(trace: RoundTrace) -> Spell | None:
     """The time of a round; None if its start is unknown."""
-    chosen = trace.chosen
-    if chosen is None:
+    winner = trace.winner
+    if winner is None:
         return None
-    start = proposed_at(chosen)
+    start = proposed_at(winner)
     if start is None:
         start = min((vote.t for vote in trace.votes if vote.ok), default=None)
     if start is None:
         return None
-    end = trace.written[0].t if trace.written else chosen.decided.t if chosen.decided else start
-    count = chosen.ballot.count if chosen.ballot else None
-    return Spell(trace.round, start, max(start, end), trace.state, chosen.leader, count)
+    end = trace.written[0].t if trace.written else winner.decided.t if winner.decided else start
+    count = winner.ballot.count if winner.ballot else None
+    return Spell(trace.round, start, max(start, end), trace.state, winner.leader, count)
 
 
 def replaced(trace: RoundTrace) -> list[Proposal]:
     """The proposals that were not decided."""
-    return sorted((p for p in trace.proposals.values() if p is not trace.chosen), key=lambda p: p.term)
+    return sorted((p for p in trace.proposals.values() if p is not trace.winner), key=lambda p: p.term)
 
 
 def casts(trace: RoundTrace, proposal: Proposal) -> list[Cast]:
@@ -138,17 +138,17 @@ def casts(trace: RoundTrace, proposal: Proposal) -> list[Cast]:
     A vote on several rounds counts for the decided proposal of each.
     """
     named = [v for v in trace.votes if v.ok and v.round == trace.round and v.digest == proposal.digest]
-    ranged = [v for v in trace.votes if v.ok and v.round > trace.round and proposal is trace.chosen]
+    ranged = [v for v in trace.votes if v.ok and v.round > trace.round and proposal is trace.winner]
     own = {vote.node: vote for vote in reversed([*named, *ranged])}
     came = _counted(trace, proposal)
-    found = []
+    votes = []
     for node in {*own, *came}:
         vote, at = own.get(node), came.get(node)
         left = vote.t if vote else None
-        found.append(Cast(node, min(left, at) if left is not None and at else left, at, vote))
+        votes.append(Cast(node, min(left, at) if left is not None and at else left, at, vote))
     against = (vote for vote in trace.votes if not vote.ok and vote.term == proposal.term)
-    found += [Cast(vote.node, vote.t, None, vote) for vote in against]
-    return sorted(found, key=lambda cast: (cast.came or cast.left or 0, cast.node))
+    votes += [Cast(vote.node, vote.t, None, vote) for vote in against]
+    return sorted(votes, key=lambda cast: (cast.came or cast.left or 0, cast.node))
 
 
 def _counted(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
@@ -189,7 +189,7 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
     runs = _runs(trace, grant)
     over, anew = _end_of(trace, grant)
     at, giver = grant.t, grant.node
-    found: list[Held] = []
+    chain: list[Held] = []
     for number, run in enumerate(runs):
         later = next(((n, r.done.t) for n, r in enumerate(runs[number:], number) if r.done is not None), None)
         stalled = anew and over is not None and (later is None or later[1] > over + LATE)
@@ -202,18 +202,20 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
         else:
             break  # not known to be written
         end = max(at, end)
-        found.append(Held(run.turn, run.upto, run.writer, giver, at, end, grant, run.done))
+        chain.append(Held(run.turn, run.upto, run.writer, giver, at, end, grant, run.done))
         if stalled:
             break
         at, giver = end, run.writer
-    return found
+    return chain
 
 
 def _runs(trace: RoundTrace, grant: Grant) -> list[_Run]:
     lines = (line for line in trace.turns if line.term == grant.term and line.attempt == grant.attempt and line.turns)
     done = {(max(line.numbers), line.node): line for line in lines}
-    writers = ((number, grant.node if turn.owner in grant.absent else turn.owner)
-               for number, turn in enumerate(grant.turns, grant.turn))  # fmt: skip
+    writers = (
+        (number, grant.node if turn.owner in grant.absent else turn.owner)
+        for number, turn in enumerate(grant.turns, grant.turn)
+    )
     runs = []
     for writer, group in groupby(writers, key=lambda item: item[1]):
         numbers = [number for number, _ in group]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline.diagram import Timeline, live_picture
-from votesync_cli.insight.timeline.page import Entry, between, entries, round_rows
+from votesync_cli.insight.timeline.page import ShownMessage, between, entries, round_rows
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.events import AboutRound, Event, Start
 from votesync_cli.votes.recording import Deed, Recording, from_events, pauses
@@ -18,7 +18,7 @@ GIVEN_UP = 5.0  # seconds after which a round that is not complete is shown as i
 MOST_ROUNDS = 3000  # rows that a new viewer gets; above it, every second one of the older half goes
 MOST_EVENTS = 5000  # events between the rounds
 
-Lines = Callable[[int, int], Iterable[Entry]]  # the messages between two offsets of the shared file
+Lines = Callable[[int, int], Iterable[ShownMessage]]  # the messages between two offsets of the shared file
 
 
 class News(NamedTuple):
@@ -42,7 +42,7 @@ class Chronicle:
         self.deeds: Sequence[Deed] = ()  # what was done by hand, which no node can log
         self._lines = lines
         self._base: int | None = None
-        self._said: list[Event] = []  # between the rounds, in the order in which they were heard
+        self._happenings: list[Event] = []  # between the rounds, in the order in which they were heard
         self._open: list[AboutRound] = []  # of rounds that have no row yet
         self._latest: dict[int, Event] = {}  # the last event of each node: when it died, if it did
         self._unvoted: list[list[Any]] = []
@@ -55,20 +55,20 @@ class Chronicle:
 
     def wrote(self, rounds: Iterable[FileRound], now: int) -> None:
         """Nodes that log no votes have written these rounds by `now`, in microseconds of the monotonic clock."""
-        for found in () if self._done or self._open else rounds:
+        for round_ in () if self._done or self._open else rounds:
             self.zero = now if self.zero is None else self.zero
             self.end = max(self.end, now - self.zero)
-            row = [found.ordinal, now - self.zero, 0, "written", None, 0, len(found.blocks), [], [], [], entries(found)]
+            row = [round_.ordinal, now - self.zero, 0, "written", None, 0, len(round_.blocks), [], [], [], entries(round_)]
             self._unvoted.append(row)
 
     def hear(self, event: Event, *, is_past: bool = False) -> None:
         """Add an event; those of a node come in order. Rounds of the past get no row."""
         if isinstance(event, Start) and event.node in self._latest:
-            self._said.append(self._latest[event.node])  # since when it was down
+            self._happenings.append(self._latest[event.node])  # since when it was down
         self._latest[event.node], self._has_news = event, True
         if not isinstance(event, AboutRound):
-            self._said.append(event)
-            del self._said[:-MOST_EVENTS]
+            self._happenings.append(event)
+            del self._happenings[:-MOST_EVENTS]
         elif event.round > self._done and not is_past:
             self._open.append(event)
 
@@ -78,18 +78,18 @@ class Chronicle:
         self._keep(grown)
         if not (self._has_news or self._open):
             return News(grown, None, self.end)
-        events = sorted([*self._said, *self._open, *self._latest.values()], key=lambda event: event.seq)
-        found = from_events(list({id(event): event for event in events}.values()), self._base, self._nodes)
+        events = sorted([*self._happenings, *self._open, *self._latest.values()], key=lambda event: event.seq)
+        recording = from_events(list({id(event): event for event in events}.values()), self._base, self._nodes)
         self._has_news = False
-        if not found.events:
+        if not recording.events:
             return News(grown, None, self.end)
         if self.zero is None:
-            self.zero, self._base = found.events[0].t, found.base
-        last = max([found.events[-1].t, *(deed.at(found.base) + 1 for deed in self.deeds)])  # idle nodes log nothing
-        found.paused = pauses(self.deeds, found.base, last)
+            self.zero, self._base = recording.events[0].t, recording.base
+        last = max([recording.events[-1].t, *(deed.at(recording.base) + 1 for deed in self.deeds)])  # idle nodes log nothing
+        recording.paused = pauses(self.deeds, recording.base, last)
         self.end = max(self.end, last - self.zero)
-        ready = self._ready(found, now)
-        self.picture = live_picture(found, ready, self.zero, last)
+        ready = self._ready(recording, now)
+        self.picture = live_picture(recording, ready, self.zero, last)
         rows = round_rows(self.picture, {index: _entries(trace, self._lines) for index, trace in ready.items()})
         if ready:
             self._done = max(ready)
@@ -107,13 +107,13 @@ class Chronicle:
         picture = live_picture(recording, {number: trace}, self.zero, recording.events[-1].t)
         return round_rows(picture, {number: _entries(trace, lines)})
 
-    def _ready(self, found: Recording, now: float) -> Mapping[int, RoundTrace]:
+    def _ready(self, recording: Recording, now: float) -> Mapping[int, RoundTrace]:
         heard: dict[int, float] = {}
         for event in self._open:
             heard[event.round] = max(heard.get(event.round, 0.0), event.heard)
         ready = {}
         for index in sorted(heard):
-            trace, quiet = found.traces.get(index), now - heard[index]
+            trace, quiet = recording.traces.get(index), now - heard[index]
             if trace is None or ((quiet < SETTLED or trace.state != "written") and quiet < GIVEN_UP):
                 if trace is not None:
                     break  # later ones wait, so that rows are in order
@@ -128,6 +128,6 @@ class Chronicle:
             self.rows = deque(row for place, row in enumerate(self.rows) if place >= older or place % 2)
 
 
-def _entries(trace: RoundTrace, lines: Lines) -> list[Entry]:
-    ballot = trace.chosen.ballot if trace.chosen is not None else None
+def _entries(trace: RoundTrace, lines: Lines) -> list[ShownMessage]:
+    ballot = trace.winner.ballot if trace.winner is not None else None
     return list(lines(ballot.offset, ballot.end)) if ballot is not None and ballot.count else []

@@ -15,19 +15,19 @@ from votesync_cli.engines.context import compose_file
 LIMIT = 120.0  # seconds
 
 
-def place(common: Common) -> Path:
-    """The directory of the project."""
-    return compose_file(common).parent
-
-
 def run(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
     """Run `votesync WORDS` for the same project. It is ended after two minutes."""
     own = ["--file", str(compose_file(common)), *(["-p", common.project] if common.project else [])]
     own += ["--engine", common.engine] if common.engine else []
     command = [sys.executable, "-m", "votesync_cli", *own, *words]
+    return run_program(common, ["nice", "-n", str(nice), *command] if nice and platform.IS_POSIX else command)
+
+
+def run_program(common: Common, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    """Run any program in the directory of the project."""
     return subprocess.run(
-        ["nice", "-n", str(nice), *command] if nice and platform.IS_POSIX else command,
-        cwd=place(common),
+        command,
+        cwd=compose_file(common).parent,
         env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COLUMNS": "100", "NO_COLOR": "1"},
         capture_output=True,
         encoding="utf-8",

@@ -64,8 +64,10 @@ class Hub:
         """A broken rule, at the round that its counterexample names, or now."""
         shown = row.get("counterexample") or {}
         named = [vote["round"] for vote in shown.get("votes") or () if isinstance(vote.get("round"), int)]
-        found = next((known for known in list(self.chronicle.rows) if known[0] in named), None)
-        start, took, number = (found[1], found[2], found[0]) if found is not None else (self.chronicle.end, 0, None)
+        round_row = next((candidate for candidate in list(self.chronicle.rows) if candidate[0] in named), None)
+        start, took, number = (
+            (round_row[1], round_row[2], round_row[0]) if round_row is not None else (self.chronicle.end, 0, None)
+        )
         return [row["rule"], start, took, number, shown.get("what") or row["detail"]]
 
     def _call(self, text: str) -> None:

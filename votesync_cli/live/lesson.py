@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import shutil
-import subprocess
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -55,9 +54,14 @@ class Lesson:
     def _show(self, state: str, output: str = "") -> None:
         step = self._steps[self._number]
         self.shown = {
-            "number": self._number + 1, "steps": len(self._steps), "state": state, "words": step.words,
-            "command": step.command, "look": step.look, "output": output,
-        }  # fmt: skip
+            "number": self._number + 1,
+            "steps": len(self._steps),
+            "state": state,
+            "words": step.words,
+            "command": step.command,
+            "look": step.look,
+            "output": output,
+        }
         self._tell(self.shown)
 
 
@@ -72,13 +76,7 @@ def _is_ours(step: DemoStep) -> bool:
 def _done(common: Common, step: DemoStep) -> str:
     """Run a step; returns the end of what it printed."""
     words = shlex.split(step.command)
-    if _is_ours(step):
-        done = command.run(common, words[1:])
-    else:
-        done = subprocess.run(
-            words, cwd=command.place(common), capture_output=True, encoding="utf-8", errors="replace", timeout=command.LIMIT,
-            check=False,
-        )  # fmt: skip
+    done = command.run(common, words[1:]) if _is_ours(step) else command.run_program(common, words)
     return (done.stdout + done.stderr).strip()[-MOST_OUTPUT:]
 
 

@@ -44,15 +44,15 @@ def address() -> str:
     Raises: EnvironmentFault where it has none.
     """
     up = {name for name, state in psutil.net_if_stats().items() if state.isup}
-    found = [
+    candidates = [
         (bool(_VIRTUAL.match(name)), not ipaddress.ip_address(one.address).is_private, one.address)
         for name, addresses in psutil.net_if_addrs().items()
         for one in addresses
         if name in up and one.family == socket.AF_INET and not ipaddress.ip_address(one.address).is_loopback
     ]
-    if not found:
+    if not candidates:
         raise EnvironmentFault("This machine is in no network, so nobody could follow.", "Connect it, or omit --share.")
-    return min(found)[2]
+    return min(candidates)[2]
 
 
 def invitation(guests: str | None, port: int) -> dict[str, Any]:

@@ -22,7 +22,7 @@ ELECTION = 5.0  # seconds
 MOST_WORDS = 64
 
 
-def carry_out(common: Common, verb: str, words: Sequence[str]) -> dict[str, str]:
+def run_order(common: Common, verb: str, words: Sequence[str]) -> dict[str, str]:
     """Do what somebody clicked on; returns what was done.
 
     Raises: VotesyncError.
@@ -88,8 +88,8 @@ def standing(common: Common) -> tuple[list[int], int]:
     """
     deadline = time.monotonic() + ELECTION
     with open_project(common) as (engine, project):
-        while (first := leader(found := ask_nodes(engine, project, 2.0))) is None:
+        while (first := leader(statuses := ask_nodes(engine, project, 2.0))) is None:
             if time.monotonic() > deadline:
                 raise CommandFailed("There is no leader now.", "Heal the cluster first.")
             time.sleep(POLL)
-    return [node.node for node in found if node.state == "running"], first
+    return [node.node for node in statuses if node.state == "running"], first

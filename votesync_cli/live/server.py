@@ -48,7 +48,7 @@ class Doings:
     teach: Callable[[str, str], dict[str, Any]]
 
 
-class Gate:
+class OriginFilter:
     """Refuses requests that another site sent, or that came by another name, and adds the headers that each answer has."""
 
     def __init__(self, app: ASGIApp, guard: Guard) -> None:
@@ -90,7 +90,7 @@ class Pages:
                 Route("/messages", self._messages, methods=["POST"]),
                 Route("/lesson", self._lesson, methods=["POST"]),
             ]
-        return Gate(Starlette(routes=routes, lifespan=self._living), self._guard)
+        return OriginFilter(Starlette(routes=routes, lifespan=self._living), self._guard)
 
     def close(self) -> None:
         """Tell all viewers that the page has ended."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.insight.timeline.page import Entry, entries
+from votesync_cli.insight.timeline.page import ShownMessage, entries
 from votesync_cli.votes.blocks import FileRound, rounds_in
 
 _PIECE = 1 << 20
@@ -29,17 +29,17 @@ class SharedText:
                 text, end, _ = stream.read(_PIECE).rpartition(SEPARATOR)
         except OSError:  # it appears with the first message
             return []
-        found = [self._placed(one) for one in rounds_in(io.BytesIO(text + end))]
+        rounds = [self._placed(one) for one in rounds_in(io.BytesIO(text + end))]
         self._position, self._lines = self._position + len(text + end), self._lines + (text + end).count(b"\n")
-        self._rounds += len(found)
-        return found
+        self._rounds += len(rounds)
+        return rounds
 
-    def _placed(self, found: FileRound) -> FileRound:
+    def _placed(self, round_: FileRound) -> FileRound:
         """A round with the numbers of its lines, and its own, in the whole file."""
-        blocks = tuple(replace(block, line=block.line + self._lines) for block in found.blocks)
-        return replace(found, ordinal=found.ordinal + self._rounds, blocks=blocks)
+        blocks = tuple(replace(block, line=block.line + self._lines) for block in round_.blocks)
+        return replace(round_, ordinal=round_.ordinal + self._rounds, blocks=blocks)
 
-    def between(self, start: int, end: int, keep: str | None = None) -> list[Entry]:
+    def between(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
         """The messages between two offsets; none while they are not in this file. For `keep`, see `entries`."""
         try:
             with self._path.open("rb") as stream:
@@ -51,5 +51,5 @@ class SharedText:
                 text = stream.read(end - start if keep else min(end - start, MOST_BYTES)) if self._position == start else b""
         except OSError:  # a copy that is being rebuilt
             return []
-        found = next(rounds_in(io.BytesIO(text)), None)
-        return entries(self._placed(found), keep) if found is not None else []
+        round_ = next(rounds_in(io.BytesIO(text)), None)
+        return entries(self._placed(round_), keep) if round_ is not None else []

@@ -31,7 +31,7 @@ from votesync_cli.live.hub import Hub
 from votesync_cli.live.lesson import Lesson, offered
 from votesync_cli.live.server import Doings, Pages
 from votesync_cli.live.text import SharedText
-from votesync_cli.live.watch import Proof, Votes
+from votesync_cli.live.watch import FileChecker, VoteWatcher
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import from_here
@@ -110,10 +110,10 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
         running_nodes(engine, project)
         chronicle = Chronicle(SharedText(project.output).between, [node.id for node in project.nodes])
         hub = Hub(chronicle)
-        votes, proof = Votes(engine, project, chronicle, hub.on_news), Proof(common, project, hub.on_verdict)
+        votes, proof = VoteWatcher(engine, project, chronicle, hub.on_news), FileChecker(common, project, hub.on_verdict)
         lesson = Lesson(common, lambda: orders.standing(common), hub.on_lesson)
         doings = Doings(
-            lambda verb, words: orders.carry_out(common, verb, words),
+            lambda verb, words: orders.run_order(common, verb, words),
             lambda session, text: _write(common, votes, session, text),
             lesson.order,
         )
@@ -137,7 +137,7 @@ def _start(common: Common) -> None:
     up(common, ClusterOptions())
 
 
-def _write(common: Common, votes: Votes, session: str, text: str) -> dict[str, Any]:
+def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[str, Any]:
     """Append a message; its round, its place in the file, and the row of that round.
 
     Raises: CommandFailed.
@@ -156,9 +156,18 @@ def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
     chronicle, picture = hub.chronicle, hub.chronicle.picture
     nodes = [f"node {node.id}" for node in project.nodes]
     data = {
-        "title": project.name, "path": str(from_here(project.output)), "lanes": nodes, "nodes": len(nodes), "kinds": ARROWS,
-        "began": picture.began or time.time(), "end": chronicle.end, "notes": [],
-        "rounds": list(chronicle.rows), "between": chronicle.between, "violations": hub.violations, "proof": hub.proof,
+        "title": project.name,
+        "path": str(from_here(project.output)),
+        "lanes": nodes,
+        "nodes": len(nodes),
+        "kinds": ARROWS,
+        "began": picture.began or time.time(),
+        "end": chronicle.end,
+        "notes": [],
+        "rounds": list(chronicle.rows),
+        "between": chronicle.between,
+        "violations": hub.violations,
+        "proof": hub.proof,
         "live": {"lessons": offered(), "engine": engine.name, "isForeign": project.links is not None},
-    }  # fmt: skip
+    }
     return page_with(data)

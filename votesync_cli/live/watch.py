@@ -36,7 +36,7 @@ AGAIN = 15  # the file is checked again after this many times the processor time
 LEAST = 3.0  # but not sooner than after so many seconds
 
 
-class Votes(threading.Thread):
+class VoteWatcher(threading.Thread):
     """Follows the vote logs until `is_over`, and hands over what is new."""
 
     def __init__(self, engine: Engine, project: ComposeProject, chronicle: Chronicle, tell: Callable[[News], None]) -> None:
@@ -95,7 +95,7 @@ class Votes(threading.Thread):
                 self._chronicle.did(deeds_of(path.read_bytes().splitlines()))
 
 
-class Proof(threading.Thread):
+class FileChecker(threading.Thread):
     """Checks the file again whenever it has changed, until `is_over`: in a process of its own, to keep the page smooth."""
 
     def __init__(self, common: Common, project: ComposeProject, tell: Callable[[Sequence[Mapping[str, Any]]], None]) -> None:

@@ -21,7 +21,7 @@ from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import HISTORY, from_here
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.runs import recorder, store
-from votesync_cli.runs.extent import files_in, measure_extent, size_of
+from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
@@ -69,10 +69,10 @@ class Case:
     @classmethod
     def named(cls, title: str, file: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
         """Any file, with the histories next to it and the evidence that was named."""
-        sizes = {path: size_of(path) for path in files_in(overrides.history or file.parent / HISTORY, "*.jsonl")}
+        sizes = {path: file_size(path) for path in files_in(overrides.history or file.parent / HISTORY, "*.jsonl")}
         logs = LogFiles.at(overrides.votes) if overrides.votes else LogFiles()
         journals = journal_dirs(overrides.journals) if overrides.journals else []
-        return cls(title, file, size_of(file), list(sizes), sizes, overrides, logs, journals)
+        return cls(title, file, file_size(file), list(sizes), sizes, overrides, logs, journals)
 
     @classmethod
     def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:

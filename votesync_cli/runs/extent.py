@@ -34,16 +34,16 @@ def measure_extent(
     Waits up to `patience` seconds for the end of a round that is being written. Raises: OSError.
     """
     fetch()
-    histories = {path: size_of(path) for path in files_in(history, "*.jsonl")}
+    histories = {path: file_size(path) for path in files_in(history, "*.jsonl")}
     furthest = project.output
-    least = size_of(furthest)
+    least = file_size(furthest)
     size = _whole_rounds(file or furthest, patience)
     if size < least:  # a copy that is behind need not have anything that was acknowledged
         histories = dict.fromkeys(histories, 0)
     return Extent(file or furthest, size, histories, fetch())
 
 
-def size_of(file: Path) -> int:
+def file_size(file: Path) -> int:
     """The size of a file; 0 if there is none."""
     return file.stat().st_size if file.is_file() else 0
 
@@ -56,7 +56,7 @@ def files_in(place: Path, *patterns: str) -> list[Path]:
 
 
 def _whole_rounds(file: Path, patience: float) -> int:
-    size, end = size_of(file), b"\n" + SEPARATOR
+    size, end = file_size(file), b"\n" + SEPARATOR
     if not size or not patience:
         return size
     deadline = time.monotonic() + patience

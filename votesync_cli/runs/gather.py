@@ -131,7 +131,7 @@ def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict
 
     What it has gained since the file was copied does not count.
     """
-    found: dict[int, int] = {}
+    sizes: dict[int, int] = {}
     for node, path in project.outputs.items():
         what, target = f"the copy of node {node}", store.copy_path(stage, node)
         try:
@@ -142,10 +142,10 @@ def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict
                 target.parent.mkdir(exist_ok=True)
                 if not copy(path, target, budget, what=what):
                     continue
-            found[node] = target.stat().st_size if size is None else size
+            sizes[node] = target.stat().st_size if size is None else size
         except OSError as error:
             budget.missing.append(f"{what}: {error.strerror}")
-    return found
+    return sizes
 
 
 def _length_in(path: Path, file: Path) -> int | None:
@@ -205,7 +205,7 @@ def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observ
     """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
     for place in range(0, len(services), _AT_ONCE):
         some = services[place : place + _AT_ONCE]
-        readers = [_LogReader(engine, project, one, log_path(stage, one), budget.bytes // len(some)) for one in some]
+        readers = [_LogReader(engine, project, one, recorded_log(stage, one), budget.bytes // len(some)) for one in some]
         for reader in readers:
             reader.target.parent.mkdir(exist_ok=True)
             reader.start()
@@ -224,7 +224,7 @@ def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observ
                 budget.missing.append(f"the log of {reader.service} after byte {reader.written:,}: {reader.problem}")
 
 
-def log_path(run: Path, service: Observed) -> Path:
+def recorded_log(run: Path, service: Observed) -> Path:
     """The place of a service's log in a run."""
     return run / (store.VOTES if service.role == "node" else store.CLIENTS) / f"{service.service}.log"
 

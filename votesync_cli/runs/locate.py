@@ -76,12 +76,12 @@ def run_directory(common: Common, name: Path | None) -> Path | None:
         return None
     if directory := as_directory(name):
         return directory
-    run = store.find(str(name), runs_of(common))
+    run = store.find_run(str(name), runs_of(common))
     match run.state:
         case "half":
             say(f"Recording of run {run.name} was interrupted: its files may be inconsistent.")
         case "open" if run.kept is not None:
-            say(f"Run {run.name} is still in progress. Reading what was recorded at {store.said(run.kept)}.")
+            say(f"Run {run.name} is still in progress. Reading what was recorded at {store.iso_time(run.kept)}.")
         case "open" if run.project == name_of(common):
             say(f"Run {run.name} is still in progress. Reading from the cluster.")
             return None

@@ -47,7 +47,7 @@ def archive_name(run: store.Run) -> str:
     return f"votesync-{project}-{run.name}.tar.gz"
 
 
-def pack(run: store.Run, target: Path, *, force: bool) -> Packed:
+def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
     """Write the archive, whole or not at all.
 
     Raises: UsageError where `target` exists, EnvironmentFault.
@@ -115,9 +115,9 @@ def unpacked(archive: Path) -> Path:
 
     Raises: UsageError where it holds no run, EnvironmentFault.
     """
-    known = _unpacked.get(archive.resolve())
-    if known is not None:
-        return known[1]
+    cached = _unpacked.get(archive.resolve())
+    if cached is not None:
+        return cached[1]
     if not hasattr(tarfile, "data_filter"):
         raise EnvironmentFault(
             "This Python cannot unpack archives safely.",
@@ -182,9 +182,9 @@ def _is_safe(name: str) -> bool:
     return 2 <= len(parts) <= _DEPTH and all(_PART.match(part) and ".." not in part for part in parts)
 
 
-def forget(archive: Path) -> None:
+def forget_unpacked(archive: Path) -> None:
     """Remove what was unpacked from this archive."""
-    known = _unpacked.pop(archive.resolve(), None)
-    if known is not None:
+    cached = _unpacked.pop(archive.resolve(), None)
+    if cached is not None:
         with contextlib.suppress(OSError):
-            known[0].cleanup()
+            cached[0].cleanup()

@@ -20,7 +20,7 @@ _OLDEST = timedelta(weeks=1_000_000).total_seconds()
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class PruneCandidate:
     """An old run, and `why` it stays; empty if it is to be removed."""
 
     run: store.Run
@@ -46,13 +46,13 @@ def age_of(text: str) -> timedelta:
 
 def choose(
     directory: Path, now: datetime, *, keep: int | None, older_than: timedelta | None, even_latest: bool
-) -> tuple[Choice, ...]:
+) -> tuple[PruneCandidate, ...]:
     """The runs beyond the newest `keep` that are older than `older_than`, oldest first; None does not limit anything."""
-    known = store.listed(directory)
-    beyond = known if keep is None else known[: max(0, len(known) - keep)]
+    runs = store.all_runs(directory)
+    beyond = runs if keep is None else runs[: max(0, len(runs) - keep)]
     old = [run for run in beyond if older_than is None or now - (run.ended or run.started) > older_than]
     newest = store.latest(directory)
-    return tuple(Choice(run, store.disk_size(run.path), _reason(run, newest, even_latest=even_latest)) for run in old)
+    return tuple(PruneCandidate(run, store.disk_size(run.path), _reason(run, newest, even_latest=even_latest)) for run in old)
 
 
 def _reason(run: store.Run, newest: store.Run | None, *, even_latest: bool) -> str:
@@ -68,7 +68,7 @@ def _is_ours(name: str) -> bool:
     return name in store.OURS or name.startswith((store.DRAFT, f".{store.MARKER}.", f".{store.VERDICT}."))
 
 
-def remove(chosen: Sequence[Choice], directory: Path) -> None:
+def remove(candidates: Sequence[PruneCandidate], directory: Path) -> None:
     """Remove the chosen runs that do not stay. Each is renamed first, so that no run is ever half removed.
 
     Raises: EnvironmentFault.
@@ -76,7 +76,7 @@ def remove(chosen: Sequence[Choice], directory: Path) -> None:
     for left in directory.glob(f"{_GRAVE}*"):
         if not left.is_symlink() and store.is_name(left.name.removeprefix(_GRAVE)):
             shutil.rmtree(left, ignore_errors=True)  # from an interrupted removal
-    for choice in chosen:
+    for choice in candidates:
         path = choice.run.path
         if not choice.goes:
             continue

@@ -27,7 +27,7 @@ from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.gather import Budget, copy_logs, gather, log_path
+from votesync_cli.runs.gather import Budget, copy_logs, gather, recorded_log
 from votesync_cli.version import full_version
 
 T = TypeVar("T")
@@ -67,7 +67,7 @@ def opened(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun
     Raises: VotesyncError, OSError.
     """
     directory = store.place(project.state_dir)
-    before = [run for run in store.listed(directory) if run.project == project.name]
+    before = [run for run in store.all_runs(directory) if run.project == project.name]
     for old in before:
         if old.ended is None:
             store.write(replace(old, ended=begun.at))  # its cluster disappeared without `down`
@@ -85,8 +85,8 @@ def opened(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun
     )
     if project.file.exists():
         project_files.write_file(run.path / store.COMPOSE, project.file.read_text(encoding="utf-8"))
-    told = {"asked": dict(asked), "cluster": dict(project.settings), "engine": engine, "project": project.name}
-    project_files.write_file(run.path / store.SETTINGS, json.dumps(told | _versions(), indent=1, default=str) + "\n")
+    settings = {"asked": dict(asked), "cluster": dict(project.settings), "engine": engine, "project": project.name}
+    project_files.write_file(run.path / store.SETTINGS, json.dumps(settings | _versions(), indent=1, default=str) + "\n")
     store.point_latest(directory)
     return run
 
@@ -129,8 +129,8 @@ def last_words(engine: Engine, project: ComposeProject, begun: Beginning, name: 
             copy_logs(engine, project, [service], Path(draft), budget)
             if budget.missing:
                 raise CommandFailed(f"{budget.missing[0]}.", "Check the engine and the free disk space.")
-            project_files.give(log_path(Path(draft), service))
-            log_path(Path(draft), service).replace(log_path(run.path, service))
+            project_files.give(recorded_log(Path(draft), service))
+            recorded_log(Path(draft), service).replace(recorded_log(run.path, service))
 
     attempt(f"the last log lines of {name} are not recorded", read_again)
 
@@ -144,7 +144,7 @@ def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any]
     is_done = False
 
     def open_next() -> None:
-        if is_done or any(found.role == "node" for found in engine.observe(project)):
+        if is_done or any(service.role == "node" for service in engine.observe(project)):
             opened(project, engine.name, asked, begun)
 
     try:
@@ -165,11 +165,11 @@ def evidence_before(project: ComposeProject, *, running: bool) -> list[store.Run
     run = current(project)
     if run is not None or running:
         return store.before(run) if run is not None else []
-    known = [run for run in store.listed(store.place(project.state_dir)) if run.project == project.name]
+    runs = [run for run in store.all_runs(store.place(project.state_dir)) if run.project == project.name]
     output = project.output
-    if not known or not output.is_file() or output.stat().st_size > (known[-1].size or 0) or not store.has_all_votes(known[-1]):
+    if not runs or not output.is_file() or output.stat().st_size > (runs[-1].size or 0) or not store.has_all_votes(runs[-1]):
         return []
-    return [*store.before(known[-1]), known[-1]]
+    return [*store.before(runs[-1]), runs[-1]]
 
 
 # --- adding to a run ---
@@ -187,7 +187,7 @@ def note_deed(project: ComposeProject, verb: str, what: str) -> None:
     run = current(project)
     if run is not None:
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": verb, "what": what}
-        attempt("this is not recorded", lambda: store.note_deed(run, row))
+        attempt("this is not recorded", lambda: store.append_deed(run, row))
 
 
 # --- gathering ---
@@ -218,7 +218,7 @@ def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: 
         stage = run.path / f"{store.DRAFT}{os.getpid()}"
         stage.mkdir()
         try:
-            found = gather(engine, project, run, stage, budget if budget is not None else Budget.usual(stage))
+            gathered = gather(engine, project, run, stage, budget if budget is not None else Budget.usual(stage))
             _keep_longer_logs(run.path, stage)
             for path in (stage, *stage.rglob("*")):
                 project_files.give(path)
@@ -226,7 +226,7 @@ def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: 
         finally:
             shutil.rmtree(stage, ignore_errors=True)
         now = store.now()
-        return store.write(replace(found, gathering=False, kept=now, ended=now if end else None, final=end))
+        return store.write(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
 
 
 def _keep_longer_logs(path: Path, stage: Path) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.result import Answer, Part, Table
 from votesync_cli.runs import store
-from votesync_cli.runs.prune import Choice
+from votesync_cli.runs.prune import PruneCandidate
 from votesync_cli.runs.store import Run
 
 # Of use to votesync only.
@@ -56,7 +56,7 @@ class Listed:
         return {**facts, "state": self.run.state, "verdict": self.verdict or None, "bytes": self.size, "latest": self.latest}
 
 
-def listing(place: str, rows: Sequence[Listed]) -> Answer:
+def run_listing(place: str, rows: Sequence[Listed]) -> Answer:
     """A row for each run, oldest first, and an explanation of the marks."""
     if not rows:
         return Answer((f"No runs are recorded in {place}. `votesync up` starts one, and `votesync down` records it.",), ())
@@ -95,9 +95,11 @@ def details(
         *ways,
     ]
     row = {
-        "settings": dict(settings), "verdicts": dict(verdict), "deeds": [dict(deed) for deed in deeds],
+        "settings": dict(settings),
+        "verdicts": dict(verdict),
+        "deeds": [dict(deed) for deed in deeds],
         "files": [{"name": name, "bytes": size} for name, size in files],
-    }  # fmt: skip
+    }
     return Answer(page, [listed.to_json() | row])
 
 
@@ -114,7 +116,7 @@ def _facts(run: Run) -> Iterator[tuple[str, str]]:
     yield "state", _STATES[run.state]
     for name, at in (("started", run.started), ("recorded", run.kept), ("ended", run.ended)):
         if at is not None:
-            yield name, str(store.said(at))
+            yield name, str(store.iso_time(at))
     if run.continues:
         yield "continues", f"the output.txt of run {run.continues}"
     if run.messages is not None:
@@ -153,21 +155,22 @@ def _kinds(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:
     for name, size in files:
         kind, slash, _ = name.partition("/")
         sizes.setdefault(kind + slash, []).append(size)
-    return ((kind, f"{len(found):,}", f"{sum(found):,}") for kind, found in sizes.items())
+    return ((kind, f"{len(of_kind):,}", f"{sum(of_kind):,}") for kind, of_kind in sizes.items())
 
 
-def pruned(chosen: Sequence[Choice], known: int, *, done: bool) -> Answer:
-    """A line for each run that was chosen from the `known` ones: removed, to be removed (`done` is False), or kept and why."""
+def pruned(candidates: Sequence[PruneCandidate], total: int, *, done: bool) -> Answer:
+    """A line for each run that was chosen from the `total` ones: removed, to be removed (`done` is False), or kept and why."""
     verb = "Removed" if done else "Would remove"
     lines = [
-        f"{verb} {one.run.name} ({size_text(one.size)})" if one.goes else f"Keeping {one.run.name}: {one.why}" for one in chosen
+        f"{verb} {one.run.name} ({size_text(one.size)})" if one.goes else f"Keeping {one.run.name}: {one.why}"
+        for one in candidates
     ]
-    gone = [one for one in chosen if one.goes]
+    gone = [one for one in candidates if one.goes]
     more = "" if done or not gone else " Run the command again with --yes to remove them."
-    lines.append(f"{verb} {len(gone)} of {known} runs, {size_text(sum(one.size for one in gone))}.{more}")
+    lines.append(f"{verb} {len(gone)} of {total} runs, {size_text(sum(one.size for one in gone))}.{more}")
     rows = [
         {"run": one.run.name, "goes": one.goes, "removed": one.goes and done, "why": one.why, "bytes": one.size}
-        for one in chosen
+        for one in candidates
     ]
     return Answer(lines, rows)
 

@@ -100,7 +100,7 @@ class Run:
         """What stands in `run.json`."""
         facts = {one.name: getattr(self, one.name) for one in fields(self) if one.name != "path"}
         head = {"votesync": "run", "format": _FORMAT, "run": self.name}
-        return head | {name: said(value) if isinstance(value, datetime) else value for name, value in facts.items()}
+        return head | {name: iso_time(value) if isinstance(value, datetime) else value for name, value in facts.items()}
 
 
 def now() -> datetime:
@@ -108,7 +108,7 @@ def now() -> datetime:
     return datetime.now(UTC).replace(microsecond=0)
 
 
-def said(at: datetime | None) -> str | None:
+def iso_time(at: datetime | None) -> str | None:
     """`2026-11-24T02:31:07Z`."""
     return at.astimezone(UTC).strftime(_MOMENT) if at is not None else None
 
@@ -118,7 +118,7 @@ def place(state_dir: Path) -> Path:
     return state_dir / RUNS
 
 
-def name_of(at: datetime) -> str:
+def name_for(at: datetime) -> str:
     """`2026-11-24T02-31-07Z`: a name that needs no quoting on any file system or shell."""
     return at.astimezone(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
 
@@ -140,7 +140,7 @@ def make(runs: Path, at: datetime) -> Path:
                 give(directory)
         number = 1
         while True:
-            path = runs / (name_of(at) if number == 1 else f"{name_of(at)}-{number}")
+            path = runs / (name_for(at) if number == 1 else f"{name_for(at)}-{number}")
             try:
                 path.mkdir()
             except FileExistsError:
@@ -184,10 +184,10 @@ def write(run: Run) -> Run:
     return run
 
 
-def listed(runs: Path) -> list[Run]:
+def all_runs(runs: Path) -> list[Run]:
     """All runs in a directory that this version can read, oldest first; links are not followed."""
-    found = (read(runs / name) for name in _names(runs))
-    return [run for run in found if run is not None]
+    records = (read(runs / name) for name in _names(runs))
+    return [run for run in records if run is not None]
 
 
 def _names(runs: Path) -> list[str]:
@@ -201,7 +201,7 @@ def _names(runs: Path) -> list[str]:
 
 def open_runs(runs: Path, project: str) -> list[Run]:
     """The runs of this project that have not ended, oldest first; the last one is that of the current cluster."""
-    return [run for run in listed(runs) if run.project == project and run.ended is None]
+    return [run for run in all_runs(runs) if run.project == project and run.ended is None]
 
 
 def point_latest(runs: Path) -> None:
@@ -209,16 +209,16 @@ def point_latest(runs: Path) -> None:
 
     A file or directory of this name is left alone.
     """
-    link, found = runs / LATEST, listed(runs)
+    link, records = runs / LATEST, all_runs(runs)
     if link.exists() and not link.is_symlink():
         return
     with contextlib.suppress(OSError):
-        if not found:
+        if not records:
             link.unlink(missing_ok=True)
             return
         draft = runs / f".{LATEST}-{os.getpid()}"
         draft.unlink(missing_ok=True)
-        draft.symlink_to(found[-1].name)
+        draft.symlink_to(records[-1].name)
         give(draft)
         draft.replace(link)
 
@@ -230,10 +230,10 @@ def latest(runs: Path) -> Run | None:
         run = read(runs / target.name) if is_name(target.name) else None
         if run is not None:
             return run
-    return next(iter(reversed(listed(runs))), None)
+    return next(iter(reversed(all_runs(runs))), None)
 
 
-def find(text: str, runs: Path) -> Run:
+def find_run(text: str, runs: Path) -> Run:
     """The run that `latest`, a name or the beginning of one stands for.
 
     Raises: UsageError, EnvironmentFault where a later version recorded it.
@@ -241,16 +241,16 @@ def find(text: str, runs: Path) -> Run:
     present = _names(runs)
     for name in present[-1:] if text == LATEST else [name for name in present if text and name.startswith(text)]:
         check_readable(runs / name)
-    known = listed(runs)
-    if not known:
+    records = all_runs(runs)
+    if not records:
         raise UsageError(f"No runs are recorded in {runs}.", "`votesync up` starts one, and `votesync down` records it.")
     if text == LATEST and (newest := latest(runs)) is not None:
         return newest
-    exact = [run for run in known if run.name == text]
-    fitting = exact or [run for run in known if text and run.name.startswith(text)]
+    exact = [run for run in records if run.name == text]
+    fitting = exact or [run for run in records if text and run.name.startswith(text)]
     if len(fitting) == 1:
         return fitting[0]
-    names = ", ".join(run.name for run in (fitting or known)[-5:])
+    names = ", ".join(run.name for run in (fitting or records)[-5:])
     if fitting:
         raise UsageError(f"{len(fitting)} runs start with {text!r}.", f"Be more specific: {names}.")
     raise UsageError(f"There is no run {text!r}.", f"Use latest, or one of: {names}.")
@@ -261,13 +261,13 @@ def before(run: Run) -> list[Run]:
 
     If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing.
     """
-    found = [run]
-    while is_name(found[0].continues):
-        earlier = read(run.path.parent / found[0].continues)
-        if earlier is None or not has_all_votes(earlier) or earlier.size != found[0].begins_at or earlier in found:
+    chain = [run]
+    while is_name(chain[0].continues):
+        earlier = read(run.path.parent / chain[0].continues)
+        if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
             break
-        found.insert(0, earlier)
-    return found[:-1]
+        chain.insert(0, earlier)
+    return chain[:-1]
 
 
 def has_all_votes(run: Run) -> bool:
@@ -300,7 +300,7 @@ def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], at: datetime) ->
     """
     before = {key: value for key, value in verdict_of(run.path).items() if key in {"verify", "chaos"}}
     word = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
-    data = {"verdict": word, "by": by, "at": said(at), **before, by: [_without_places(row) for row in rows]}
+    data = {"verdict": word, "by": by, "at": iso_time(at), **before, by: [_without_places(row) for row in rows]}
     write_file(run.path / VERDICT, json.dumps(data, indent=1, ensure_ascii=False, default=str) + "\n")
 
 
@@ -309,7 +309,7 @@ def _without_places(row: Mapping[str, Any]) -> dict[str, Any]:
     return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
 
 
-def note_deed(run: Run, deed: Mapping[str, Any]) -> None:
+def append_deed(run: Run, deed: Mapping[str, Any]) -> None:
     """Add a line about a manual fault or repair.
 
     Raises: OSError.

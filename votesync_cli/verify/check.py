@@ -10,9 +10,9 @@ from pathlib import Path
 from votesync_cli.verify.findings import Earlier, Judge, Judged, block_place
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.reader import End, Fault, Progress, Run, read
+from votesync_cli.verify.reader import BlockBatch, End, Malformed, Progress, read
 from votesync_cli.verify.rules_copies import CopiesJudge
-from votesync_cli.verify.rules_file import Complete, Framing, Order, SessionOrder
+from votesync_cli.verify.rules_file import Complete, Framing, RoundOrder, SessionOrder
 from votesync_cli.verify.rules_history import HistoryJudge
 from votesync_cli.verify.rules_journal import JournalJudge
 from votesync_cli.verify.rules_votes import VotesJudge
@@ -41,16 +41,16 @@ def check(
     evidence: Evidence,
     size: int | None = None,
     progress: Progress | None = None,
-    observers: Sequence[Callable[[Run], None]] = (),
+    observers: Sequence[Callable[[BlockBatch], None]] = (),
 ) -> Report:
     """Check one file, or its first `size` bytes. `observers` get its blocks in the same pass.
 
     Raises: OSError where the file cannot be read.
     """
     started = time.monotonic()
-    known = evidence.histories.sessions if evidence.histories is not None and evidence.histories.sessions else None
-    framing, sessions, complete = Framing(), SessionOrder(known), Complete()
-    judges: list[Judge] = [framing, Order(), sessions, complete]
+    with_history = evidence.histories.sessions if evidence.histories is not None and evidence.histories.sessions else None
+    framing, sessions, complete = Framing(), SessionOrder(with_history), Complete()
+    judges: list[Judge] = [framing, RoundOrder(), sessions, complete]
     if evidence.histories is not None:
         judges.append(HistoryJudge(evidence.histories))
     votes = VotesJudge(evidence.votes) if evidence.votes is not None else None
@@ -77,16 +77,20 @@ def check(
 
 
 def _pass(
-    path: Path, judges: Sequence[Judge], observers: Sequence[Callable[[Run], None]], size: int | None, progress: Progress | None
+    path: Path,
+    judges: Sequence[Judge],
+    observers: Sequence[Callable[[BlockBatch], None]],
+    size: int | None,
+    progress: Progress | None,
 ) -> End:
     feeds = [*(judge.feed for judge in judges), *observers]
     end = End(0, 0, 0)
     with path.open("rb", buffering=0) as stream:
         for piece in read(stream, size, progress):
-            if isinstance(piece, Run):
+            if isinstance(piece, BlockBatch):
                 for feed in feeds:
                     feed(piece)
-            elif isinstance(piece, Fault):
+            elif isinstance(piece, Malformed):
                 for judge in judges:
                     judge.fault(piece)
             else:
@@ -102,8 +106,8 @@ def _verdict(path: Path, rule: str, judged: Judged | None, votes: VotesJudge | N
     if first is not None:
         places = first.places
         if first.earlier is not None:
-            found = _look_again(path, first.earlier)
-            places = (found, *places) if found is not None else places
+            earlier = _look_again(path, first.earlier)
+            places = (earlier, *places) if earlier is not None else places
         lines = [place.line for place in places if not place.source]
         behind = [vote for line in lines for vote in votes.votes_for(line)] if votes is not None else []
         unique = tuple(vote for number, vote in enumerate(behind) if vote not in behind[:number])
@@ -114,15 +118,15 @@ def _verdict(path: Path, rule: str, judged: Judged | None, votes: VotesJudge | N
 
 def _look_again(path: Path, wanted: Earlier) -> Place | None:
     """Find the last matching block above `wanted.line`."""
-    found: tuple[int, bytes, bytes] | None = None
+    last_match: tuple[int, bytes, bytes] | None = None
     with path.open("rb", buffering=0) as stream:
         for run in read(stream):
-            if not isinstance(run, Run):
+            if not isinstance(run, BlockBatch):
                 continue
             if len(run) and run.line_of(0) >= wanted.line:
                 break
             places = [place for place, session in enumerate(run.sessions) if session == wanted.session]
             for place in places:
                 if run.line_of(place) < wanted.line and wanted.fits(run.times[place], run.texts[place]):
-                    found = (run.line_of(place), run.nodes[place], run.body_of(place))
-    return block_place(*found) if found is not None else None
+                    last_match = (run.line_of(place), run.nodes[place], run.body_of(place))
+    return block_place(*last_match) if last_match is not None else None

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place, Status
 
 
@@ -25,7 +25,7 @@ class Earlier:
 
 
 @dataclass(slots=True)
-class Finding:
+class FirstViolation:
     """The first violation; `earlier` is looked up only when the report is made."""
 
     what: str
@@ -38,12 +38,12 @@ class Findings:
 
     def __init__(self) -> None:
         self.count = 0
-        self.first: Finding | None = None
+        self.first: FirstViolation | None = None
 
     def add(self, what: str, *places: Place, earlier: Earlier | None = None, count: int = 1) -> None:
         """Add a violation (or `count` of one kind)."""
         if self.first is None:
-            self.first = Finding(what, places, earlier)
+            self.first = FirstViolation(what, places, earlier)
         self.count += count
 
 
@@ -66,11 +66,11 @@ class Judged(NamedTuple):
 class Judge(Protocol):
     """Checks one rule, or a few that share their work: gets the file in order, then returns the results."""
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Check the next blocks."""
         ...
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Handle bytes that belong to no block."""
         ...
 
@@ -79,7 +79,7 @@ class Judge(Protocol):
         ...
 
 
-def place_of(run: Run, place: int) -> Place:
+def place_of(run: BlockBatch, place: int) -> Place:
     """The position of block `place` in the file."""
     return block_place(run.line_of(place), run.nodes[place], run.body_of(place))
 

@@ -38,7 +38,7 @@ _OBJECT = re.compile(rb'\{\s*"\w+"\s*:')
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class SentMessage:
     """A message as its client sent it."""
 
     time: int
@@ -49,7 +49,7 @@ class Sent:
 class Version:
     """One of several different messages that were sent under one number, and what its client was told."""
 
-    sent: Sent
+    sent: SentMessage
     acked: bool = False
     failed: bool = False
 
@@ -88,11 +88,11 @@ class SessionHistory:
         ends = self._ends
         return (bytes(self._blob[ends[place] : ends[place + 1]]) for place in range(start, end))
 
-    def sent(self, index: int) -> Sent:
+    def sent(self, index: int) -> SentMessage:
         """One message."""
-        return Sent(self.times[index], next(iter(self.texts(index, index + 1))))
+        return SentMessage(self.times[index], next(iter(self.texts(index, index + 1))))
 
-    def is_sent(self, index: int, sent: Sent) -> bool:
+    def is_sent(self, index: int, sent: SentMessage) -> bool:
         """Whether this was ever sent under the number."""
         return self.sent(index) == sent or any(version.sent == sent for version in self.versions.get(index, ()))
 
@@ -136,23 +136,23 @@ class SessionHistory:
         if self.first + len(self) + _MOST_GAP < seqs[0] or not all(0 <= node < MAX_NODES for node in set(nodes)):
             raise ValueError("no client writes this")
         self.is_open = True
-        known = self.first + len(self) - seqs[0]
-        if known > 0:
-            for seq, time, text, node in zip(seqs[:known], times, texts, nodes, strict=False):
-                self._invoke_again(seq - self.first, Sent(time, text), node)
-            if known < len(seqs):
-                self.invoke(seqs[known:], times[known:], texts[known:], nodes[known:], monos[known:])
+        repeated = self.first + len(self) - seqs[0]
+        if repeated > 0:
+            for seq, time, text, node in zip(seqs[:repeated], times, texts, nodes, strict=False):
+                self._invoke_again(seq - self.first, SentMessage(time, text), node)
+            if repeated < len(seqs):
+                self.invoke(seqs[repeated:], times[repeated:], texts[repeated:], nodes[repeated:], monos[repeated:])
             return
         stamps, through, clocks = array("q", times), array("B", nodes), array("q", monos)  # all or nothing
-        if known < 0:
-            self._pass_over(-known, elsewhere=seqs[0] == self._begun)
+        if repeated < 0:
+            self._pass_over(-repeated, elsewhere=seqs[0] == self._begun)
         self._note_texts(seqs[0], texts)
         self.times.extend(stamps)
         self.nodes.extend(through)
         self.invoked.extend(clocks)
         self.acked.extend(repeat(NEVER, len(times)))
 
-    def _invoke_again(self, index: int, sent: Sent, node: int) -> None:
+    def _invoke_again(self, index: int, sent: SentMessage, node: int) -> None:
         if index in self.holes:
             self.elsewhere.add(index)
         if index in self.holes or index < 0:
@@ -213,9 +213,9 @@ class SessionHistory:
         if self._ends is None:
             if texts == list(map(b"%d".__mod__, range(first, first + len(texts)))):
                 return
-            known = list(self.texts(0, len(self)))
+            earlier = list(self.texts(0, len(self)))
             self._ends = array("Q", [0])
-            self._append_texts(known)
+            self._append_texts(earlier)
         self._append_texts(texts)
 
     def _append_texts(self, texts: list[bytes]) -> None:
@@ -254,9 +254,9 @@ class Histories:
                 at += len(lines)
         self._is_late = False
 
-    def lines_about(self, session: bytes, seq: int, sent: Sent) -> tuple[Place, ...]:
+    def lines_about(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
         """The lines that say that a message was sent and that it was acknowledged, found by reading the files again."""
-        found: list[Place] = []
+        places: list[Place] = []
         is_meant = False
         for name in self.files:
             with Path(name).open("rb") as stream:
@@ -266,11 +266,11 @@ class Histories:
                         continue
                     if event.get("event") == "invoke":
                         is_meant = (event.get("time"), event.get("text")) == (sent.time, sent.text.decode())
-                    if is_meant and event.get("event") == ("ok" if found else "invoke"):
-                        found.append(Place(number, line.decode(errors="replace").strip(), Path(name).name))
-                        if len(found) == 2:
-                            return tuple(found)
-        return tuple(found)
+                    if is_meant and event.get("event") == ("ok" if places else "invoke"):
+                        places.append(Place(number, line.decode(errors="replace").strip(), Path(name).name))
+                        if len(places) == 2:
+                            return tuple(places)
+        return tuple(places)
 
     def _take(self, lines: bytes) -> None:
         """Whole lines; `begin` lines cut them into pieces, inside which only the order of like events matters."""
@@ -293,8 +293,8 @@ class Histories:
             return
         for name, seqs, columns in sent:
             self._invoke(name, seqs, columns)
-        for name, (told, monos) in _by_session(oks):
-            numbers, clocks = list(map(int, told)), list(map(int, monos))
+        for name, (acked, monos) in _by_session(oks):
+            numbers, clocks = list(map(int, acked)), list(map(int, monos))
             for part in _stretches(numbers) if name in self.sessions else ():
                 self.sessions[name].ok(numbers[part], clocks[part], self._boot[name], late=self._is_late)
         for line in others:
@@ -395,17 +395,17 @@ def _zero(begin: dict[str, Any]) -> int | None:
 def event_on(line: bytes) -> dict[str, Any]:
     """The object on a line; where a killed client left half a line, the next event may stand right behind it."""
     event = _object(line)
-    if event is None and (starts := [found.start() for found in _OBJECT.finditer(line)]):
+    if event is None and (starts := [match.start() for match in _OBJECT.finditer(line)]):
         event = _object(line[starts[-1] :])
     return event or {}
 
 
 def _object(text: bytes) -> dict[str, Any] | None:
     try:
-        found = json.loads(text)
+        value = json.loads(text)
     except (ValueError, RecursionError):
         return None
-    return found if isinstance(found, dict) else None
+    return value if isinstance(value, dict) else None
 
 
 def _whole_lines(stream: BinaryIO) -> Iterator[bytes]:

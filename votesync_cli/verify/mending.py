@@ -31,9 +31,9 @@ def mended(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
         yield file, ()
         return
     with file.open("rb") as source, tempfile.NamedTemporaryFile(prefix="votesync-verify-") as target:
-        found = _mend(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
+        differences = _mend(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
         target.flush()
-        yield Path(target.name), found
+        yield Path(target.name), differences
 
 
 def _needs_it(file: Path) -> bool:
@@ -47,42 +47,42 @@ def _needs_it(file: Path) -> bool:
 
 def _mend(source: BinaryIO, target: BinaryIO) -> tuple[str, ...]:
     """Write the text as nodes write it; returns what was different."""
-    found: dict[str, None] = {}  # in the order in which it was found
+    differences: dict[str, None] = {}  # in the order in which it was found
     rest = feeds = b""
-    for piece in _utf8(source, found):
+    for piece in _utf8(source, differences):
         lines, feed, rest = (rest + piece).rpartition(b"\n")
-        text = feeds + _plain(lines + feed, found)
-        said = text.rstrip(b"\n")
-        target.write(said)
-        feeds = text[len(said) :]  # empty lines, if nothing follows
+        text = feeds + _plain(lines + feed, differences)
+        content = text.rstrip(b"\n")
+        target.write(content)
+        feeds = text[len(content) :]  # empty lines, if nothing follows
     if len(feeds) > 1 and not rest:
-        found["empty lines at its end"] = None
+        differences["empty lines at its end"] = None
         feeds = b"\n"
     if rest == SEPARATOR[:-1]:
-        found["no line feed at its end"] = None
+        differences["no line feed at its end"] = None
         rest = SEPARATOR
     target.write(feeds + rest)
-    return tuple(found)
+    return tuple(differences)
 
 
-def _plain(lines: bytes, found: dict[str, None]) -> bytes:
+def _plain(lines: bytes, differences: dict[str, None]) -> bytes:
     if b"\r\n" in lines:
-        found["Windows line ends"] = None
+        differences["Windows line ends"] = None
         lines = lines.replace(b"\r\n", b"\n")
     if _HEADER.search(lines) is not None:
-        found["no spaces at the ends of its lines"] = None
+        differences["no spaces at the ends of its lines"] = None
         lines = _TRIMMED.sub(rb"\g<0> ", lines)
     return lines
 
 
-def _utf8(source: BinaryIO, found: dict[str, None]) -> Iterator[bytes]:
+def _utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
     start = source.read(_PIECE)
     decoder = None
     if start.startswith(_UTF16):
-        found["UTF-16"] = None
+        differences["UTF-16"] = None
         decoder = codecs.getincrementaldecoder("utf-16")("replace")
     elif start.startswith(codecs.BOM_UTF8):
-        found["a byte order mark"] = None
+        differences["a byte order mark"] = None
         start = start.removeprefix(codecs.BOM_UTF8)
     piece = start
     while piece:

@@ -32,7 +32,7 @@ _GAPS = frozenset((b"", SEPARATOR))
 
 
 @dataclass(slots=True, eq=False)
-class Run:
+class BlockBatch:
     """Blocks in the order of the file, as columns of bytes.
 
     `gaps` has one item more than there are blocks: what stands before each block, and after the last one, which
@@ -83,11 +83,11 @@ class Run:
         """(line of the separator, offset after it) of each round that ends in this run."""
         if not self.plain:
             return self.ends
-        found, at, starts = [], 0, self.starts
+        places, at, starts = [], 0, self.starts
         for place in starts:
             at = 0 if place == 0 else self.raw.index(b"\n" + SEPARATOR, at) + 1
-            found.append((self.line_of(place) - 1 if place < len(self) else self.last_line, self.offset + at + len(SEPARATOR)))
-        return found
+            places.append((self.line_of(place) - 1 if place < len(self) else self.last_line, self.offset + at + len(SEPARATOR)))
+        return places
 
     @property
     def last_line(self) -> int:
@@ -96,7 +96,7 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class Malformed:
     """Bytes that belong to no block and no separator: `count` lines from `line` on, of which `text` shows the first."""
 
     line: int
@@ -119,7 +119,7 @@ class End:
 Progress = Callable[[int], None]
 
 
-def read(stream: BinaryIO, upto: int | None = None, progress: Progress | None = None) -> Iterator[Run | Fault | End]:
+def read(stream: BinaryIO, upto: int | None = None, progress: Progress | None = None) -> Iterator[BlockBatch | Malformed | End]:
     """Read a file, or its first `upto` bytes; `progress` gets the number of bytes read after each chunk.
 
     Raises: OSError.
@@ -174,7 +174,7 @@ class _Scanner:
         self._header: tuple[int, bytes, bytes] | None = None  # line, node, whole line
         self._run = self._new_run()
 
-    def take(self, chunk: bytes) -> Iterator[Run | Fault]:
+    def take(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
         run = None if self._header is not None else self._fast(chunk)
         if run is None:
@@ -190,7 +190,7 @@ class _Scanner:
         self.offset += len(chunk)
         yield run
 
-    def _fast(self, chunk: bytes) -> Run | None:
+    def _fast(self, chunk: bytes) -> BlockBatch | None:
         """The whole chunk as one run if it is provably well framed; else None."""
         parts = _FAST.split(chunk)
         gaps, nodes, texts = parts[0::5], parts[1::5], parts[4::5]
@@ -207,18 +207,18 @@ class _Scanner:
         if max(widths) > MAX_DIGITS:
             return None
         width = 0 if len(widths) > 1 else widths.pop()
-        return Run(self.line, self.offset, nodes, parts[2::5], times, texts, gaps, chunk, True, width, numeric)
+        return BlockBatch(self.line, self.offset, nodes, parts[2::5], times, texts, gaps, chunk, True, width, numeric)
 
     # --- the slow path ---
 
-    def _new_run(self) -> Run:
-        return Run(0, 0, [], [], [], [], [], plain=False)
+    def _new_run(self) -> BlockBatch:
+        return BlockBatch(0, 0, [], [], [], [], [], plain=False)
 
-    def _careful(self, chunk: bytes) -> Iterator[Run | Fault]:
+    def _careful(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         lines = chunk.split(b"\n")
         del lines[-1]  # chunks end with a newline
         if self._header is None and b"Container " not in chunk and _BAR not in chunk and b"Mensagem:" not in chunk:
-            yield Fault(self.line, lines[0][:200], "not a block and not a separator", len(lines))
+            yield Malformed(self.line, lines[0][:200], "not a block and not a separator", len(lines))
             self.line += len(lines)
             self.offset += len(chunk)
             return
@@ -228,41 +228,41 @@ class _Scanner:
             self.offset += len(line) + 1
         yield from self._flush()
 
-    def _flush(self) -> Iterator[Run]:
+    def _flush(self) -> Iterator[BlockBatch]:
         run = self._run
         if run.nodes or run.ends:
             run.gaps.extend([b""] * (len(run.nodes) + 1 - len(run.gaps)))
             self._run = self._new_run()
             yield run
 
-    def _take_line(self, line: bytes) -> Iterator[Fault]:
+    def _take_line(self, line: bytes) -> Iterator[Malformed]:
         if line.endswith(b"\r"):
-            yield Fault(self.line, line, "the line ends in CR LF instead of LF")
+            yield Malformed(self.line, line, "the line ends in CR LF instead of LF")
             line = line[:-1]
         if self._header is not None:
             if line.startswith(_BODY):
                 yield from self._take_block(line[len(_BODY) :])
                 return
-            yield Fault(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
             self._header = None
         header = _HEADER.match(line)
         if header is not None:
             if header[1] not in _NODES:
-                yield Fault(self.line, line, f"a node id has to be between 0 and {MAX_NODES - 1}")
+                yield Malformed(self.line, line, f"a node id has to be between 0 and {MAX_NODES - 1}")
             elif not line.endswith(b" "):
-                yield Fault(self.line, line, "the trailing space of the `Container` line is missing")
+                yield Malformed(self.line, line, "the trailing space of the `Container` line is missing")
             self._header = (self.line, header[1], line)
         elif line == _BAR:
             if not self.round_line:
-                yield Fault(self.line, line, "a separator without a block before it")
+                yield Malformed(self.line, line, "a separator without a block before it")
             else:
                 self._close(self.offset + len(line) + 1)
         elif line.startswith(b"Mensagem:"):
-            yield Fault(self.line, line[:200], "a `Mensagem` line without its `Container` line")
+            yield Malformed(self.line, line[:200], "a `Mensagem` line without its `Container` line")
         elif line.startswith(b"#") and not line.strip(b"#"):
-            yield Fault(self.line, line[:200], f"a separator has 56 #, but this line has {len(line)}")
+            yield Malformed(self.line, line[:200], f"a separator has 56 #, but this line has {len(line)}")
         else:
-            yield Fault(self.line, line[:200], "not a block and not a separator")
+            yield Malformed(self.line, line[:200], "not a block and not a separator")
 
     def _close(self, end: int) -> None:
         run = self._run
@@ -271,13 +271,13 @@ class _Scanner:
         run.ends.append((self.line, end))
         self.round_line = 0
 
-    def _take_block(self, body: bytes) -> Iterator[Fault]:
+    def _take_block(self, body: bytes) -> Iterator[Malformed]:
         assert self._header is not None
         line, node, _ = self._header
         self._header = None
         fault = _body_fault(body)
         if fault:
-            yield Fault(line + 1, _BODY + body[:200], fault)
+            yield Malformed(line + 1, _BODY + body[:200], fault)
         self.round_line = self.round_line or line
         session, time, text = _columns(body)
         run = self._run
@@ -289,13 +289,13 @@ class _Scanner:
         run.bodies.append(body)
         run.lines.append(line)
 
-    def overlong(self, start: bytes) -> Iterator[Run | Fault]:
+    def overlong(self, start: bytes) -> Iterator[BlockBatch | Malformed]:
         """Handle a line longer than any node writes; only its start was kept."""
         if self._header is not None:
-            yield Fault(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
             self._header = None
         yield from self._flush()
-        yield Fault(self.line, start[:200], f"a line of more than {MAX_LINE:,} bytes, which no node writes")
+        yield Malformed(self.line, start[:200], f"a line of more than {MAX_LINE:,} bytes, which no node writes")
         self.offset += len(start)
 
     def skipped(self, size: int) -> None:
@@ -303,7 +303,7 @@ class _Scanner:
         self.line += 1
         self.offset += size
 
-    def finish(self, rest: bytes, size: int) -> Iterator[Run | Fault | End]:
+    def finish(self, rest: bytes, size: int) -> Iterator[BlockBatch | Malformed | End]:
         """Process the last bytes, which may lack their newline."""
         whole = rest.rfind(b"\n") + 1
         if whole:
@@ -311,7 +311,7 @@ class _Scanner:
         torn = rest[whole:]
         lines = self.line - (0 if torn else 1)
         if torn and not self._may_go_on(torn):
-            yield Fault(self.line, torn[:200], "not a block and not a separator")
+            yield Malformed(self.line, torn[:200], "not a block and not a separator")
             torn = b""
         if torn == _BAR:
             self._close(self.offset + len(torn))

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.verify.findings import Findings, Judged, names, text_of
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
 
 _CHUNK = 1024 * 1024
@@ -26,10 +26,10 @@ class CopiesJudge:
         self._sizes = sizes
         self._findings = Findings()
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """The copies are read at the end."""
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """The same."""
 
     def finish(self, end: End) -> Sequence[Judged]:
@@ -54,14 +54,14 @@ class CopiesJudge:
         """Compare one piece. A copy that differs is reported once and compared no further."""
         pieces = {node: _read(file, start, self._left(node, start)) for node, file in files.items()}
         while (at := _first_difference(list(pieces.values()))) is not None:
-            found = {node: piece[at] for node, piece in pieces.items() if len(piece) > at}
-            ((usual, count), *others) = Counter(found.values()).most_common()
+            bytes_there = {node: piece[at] for node, piece in pieces.items() if len(piece) > at}
+            ((usual, count), *others) = Counter(bytes_there.values()).most_common()
             is_clear = count > others[0][1]  # else nobody can tell which of them is right
-            odd = [node for node, byte in found.items() if byte != usual or not is_clear]
-            told = ", ".join(f"node {node}" for node in odd)
+            odd = [node for node, byte in bytes_there.items() if byte != usual or not is_clear]
+            culprits = ", ".join(f"node {node}" for node in odd)
             verb = "differs from the others" if is_clear else "differ"
             copies = "copy" if len(odd) == 1 else "copies"
-            what = f"the {copies} of {told} {verb} at byte {start + at:,}"
+            what = f"the {copies} of {culprits} {verb} at byte {start + at:,}"
             self._findings.add(what, *(_place(files[node], start + at, f"node {node}") for node in odd), count=len(odd))
             for node in odd:
                 del pieces[node], files[node]

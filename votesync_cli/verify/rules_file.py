@@ -14,8 +14,8 @@ from typing import Any
 
 from node_runtime.protocol.blocks import TYPED
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Earlier, Finding, Findings, Judged, place_of, text_of
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.findings import Earlier, Findings, FirstViolation, Judged, place_of, text_of
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
 
 
@@ -28,14 +28,14 @@ class Framing:
         self.rounds = 0
         self.unread = 0
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Count."""
         self.blocks += len(run)
         self.rounds += len(run.starts)
         if not run.plain:
             self.unread += run.times.count(b"")
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Count bytes that belong to no block."""
         self.findings.add(f"line {fault.line}: {fault.what}", Place(fault.line, text_of(fault.text)), count=fault.count)
 
@@ -57,15 +57,15 @@ class Complete:
         self.findings = Findings()
         self.is_growing = False
         self._rounds = 0
-        self._run: Run | None = None
+        self._run: BlockBatch | None = None
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Keep the last block."""
         self._rounds += len(run.starts)
         if len(run):
             self._run = run
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
     def finish(self, end: End) -> tuple[Judged]:
@@ -85,7 +85,7 @@ class Complete:
         return (Judged("complete", detail, self.findings),)
 
 
-class Order:
+class RoundOrder:
     """Inside a round, blocks ascend by (time, node id, session).
 
     The sequence number, last part of the key, is not in the file; `session-order` judges it. A node takes decimal
@@ -95,11 +95,11 @@ class Order:
 
     def __init__(self) -> None:
         self.findings = Findings()
-        self._last: tuple[Run, int] | None = None  # the previous block, if it is of the same round
+        self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is of the same round
         self._compared = 0
         self._skipped = 0
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Compare neighbours; the last block of a run is compared with the first of the next."""
         if not run.plain:
             self._feed_carefully(run)
@@ -118,7 +118,7 @@ class Order:
             at = rising.find(0, at + 1)
         self._last = None if run.gaps[-1] else (run, len(run) - 1)
 
-    def _feed_carefully(self, run: Run) -> None:
+    def _feed_carefully(self, run: BlockBatch) -> None:
         for place in range(len(run)):
             if run.gaps[place]:
                 self._last = None
@@ -132,7 +132,7 @@ class Order:
         if run.gaps[-1]:
             self._last = None
 
-    def _compare(self, one: tuple[Run, int], other: tuple[Run, int]) -> None:
+    def _compare(self, one: tuple[BlockBatch, int], other: tuple[BlockBatch, int]) -> None:
         before, after = _key(*one), _key(*other)
         if before[1:] <= after[1:] or before[0] < after[0]:
             return
@@ -142,7 +142,7 @@ class Order:
             f"line {second.line} comes after line {first.line} in the same round, but has a smaller {part}", first, second
         )
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
     def finish(self, end: End) -> tuple[Judged]:
@@ -155,7 +155,7 @@ class Order:
         return (Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings),)
 
 
-def _key(run: Run, place: int) -> tuple[Decimal | int, int, int, bytes]:
+def _key(run: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]:
     """(exact time, whole time, node, session)."""
     time = run.times[place]
     exact = Decimal(time.decode()) if b"." in time else int(time)
@@ -180,20 +180,20 @@ class SessionOrder:
     (`known` has the others), and its numbers may be anything, say temperatures. Memory: one entry a session.
     """
 
-    def __init__(self, known: Container[bytes] | None = None) -> None:
+    def __init__(self, with_history: Container[bytes] | None = None) -> None:
         self.findings = Findings()
-        self._known = known
+        self._with_history = with_history
         self._strangers = 0
         self._next: dict[bytes, int] = {}
         self._free: set[bytes] = set()
-        self._broken: dict[bytes, tuple[int, Finding]] = {}
+        self._broken: dict[bytes, tuple[int, FirstViolation]] = {}
 
     @property
     def sessions(self) -> int:
         """How many sessions there are."""
         return len(self._next) + len(self._free) + self._strangers
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""
         expected = self._next
         present = set(run.sessions)
@@ -214,7 +214,7 @@ class SessionOrder:
         for session, counter in counters.items():
             expected[session] = next(counter)
 
-    def _feed_carefully(self, run: Run) -> None:
+    def _feed_carefully(self, run: BlockBatch) -> None:
         expected, free = self._next, self._free
         for place, (session, text) in enumerate(zip(run.sessions, run.texts, strict=True)):
             if session in free or not session:
@@ -230,22 +230,22 @@ class SessionOrder:
                 self._break(run, place, due, number)
             expected[session] = number + 1
 
-    def _break(self, run: Run, place: int, due: int, number: int) -> None:
+    def _break(self, run: BlockBatch, place: int, due: int, number: int) -> None:
         session = run.sessions[place]
         seen, first = self._broken.get(session, (0, None))
         if first is None:
             here = place_of(run, place)
             why = f"{due} is missing" if number > due else f"{number} is repeated or out of order"
             what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
-            first = Finding(what, (here,), Earlier(session, here.line))
+            first = FirstViolation(what, (here,), Earlier(session, here.line))
         self._broken[session] = (seen + 1, first)
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
     def finish(self, end: End) -> tuple[Judged]:
         """FAIL for the first violation in a session that is checked."""
-        for session in [one for one in self._next if self._known is not None and one not in self._known]:
+        for session in [one for one in self._next if self._with_history is not None and one not in self._with_history]:
             del self._next[session]
             self._broken.pop(session, None)
             self._strangers += 1

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Earlier, Findings, Judged, names, place_of, text_of
-from votesync_cli.verify.history import NEVER, Histories, Sent, SessionHistory
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.history import NEVER, Histories, SentMessage, SessionHistory
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
 
 SHORT = 60  # characters of a message that are quoted in a sentence
@@ -28,7 +28,7 @@ class _Latest(NamedTuple):
     """Of all blocks so far, the one that was sent last."""
 
     invoked: int
-    run: Run
+    run: BlockBatch
     place: int
 
 
@@ -44,7 +44,7 @@ class _Session:
         self.history = history
         self.expected = 0
         self.seen = bytearray(len(history))
-        self.instead: tuple[int, Run, int] | None = None
+        self.instead: tuple[int, BlockBatch, int] | None = None
 
 
 class HistoryJudge:
@@ -59,10 +59,10 @@ class HistoryJudge:
         self._matched = 0
         self._strange: Counter[bytes] = Counter()
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
         if not (run.plain and self._is_one_clock and self._feed_fast(run)):
             for place in range(len(run)):
@@ -70,7 +70,7 @@ class HistoryJudge:
 
     # --- in bulk ---
 
-    def _feed_fast(self, run: Run) -> bool:
+    def _feed_fast(self, run: BlockBatch) -> bool:
         counts = Counter(run.sessions)
         rows = {}
         for name, count in counts.items():
@@ -81,8 +81,10 @@ class HistoryJudge:
             end = start + count
             columns = (history.times[start:end], history.invoked[start:end], history.acked[start:end])
             rows[name] = zip(history.texts(start, end), *columns, strict=True)
-        if any(self._sessions[name].history.nodes[self._sessions[name].expected] != int(node)
-               for name, node in set(zip(run.sessions, run.nodes, strict=True))):  # fmt: skip
+        if any(
+            self._sessions[name].history.nodes[self._sessions[name].expected] != int(node)
+            for name, node in set(zip(run.sessions, run.nodes, strict=True))
+        ):
             return False
         texts, times, invoked, acked = zip(*map(next, map(rows.__getitem__, run.sessions)), strict=True)
         if list(texts) != run.texts or list(times) != list(map(int, run.times)) or _has_leading_zero(run.times):
@@ -116,7 +118,7 @@ class HistoryJudge:
 
     # --- block by block ---
 
-    def _match(self, run: Run, place: int) -> None:
+    def _match(self, run: BlockBatch, place: int) -> None:
         name = run.sessions[place]
         session = self._sessions.get(name)
         if session is None:
@@ -143,35 +145,35 @@ class HistoryJudge:
             self._invented.add(f"line {here.line} contains a message that was rejected for good", here)
         elif int(run.nodes[place]) not in history.nodes_of(index):
             here = place_of(run, place)
-            told = names([str(node) for node in sorted(history.nodes_of(index))])
-            what = f"line {here.line} names node {int(run.nodes[place])}, but its client sent the message only to node {told}"
+            nodes = names([str(node) for node in sorted(history.nodes_of(index))])
+            what = f"line {here.line} names node {int(run.nodes[place])}, but its client sent the message only to node {nodes}"
             self._invented.add(what, here, *self._sent_place(session, index))
         self._watch_time(history, index, run, place)
 
-    def _match_version(self, session: _Session, index: int, run: Run, place: int) -> None:
+    def _match_version(self, session: _Session, index: int, run: BlockBatch, place: int) -> None:
         """Different messages were sent under the block's number: it has to be the one that was acknowledged."""
         history, here = session.history, place_of(run, place)
-        held = Sent(int(run.times[place]), run.texts[place])
-        told = [version for version in history.versions[index] if version.acked and not version.failed]
-        lost = next((version.sent for version in told if version.sent != held), None)
+        held = SentMessage(int(run.times[place]), run.texts[place])
+        acked = [version for version in history.versions[index] if version.acked and not version.failed]
+        lost = next((version.sent for version in acked if version.sent != held), None)
         if lost is not None:
             self._lose(history, index, lost, here, held)
         elif any(version.sent == held and version.failed for version in history.versions[index]):
             self._invented.add(f"line {here.line} holds a message that its client was told can never be taken", here)
 
-    def _index(self, session: _Session, run: Run, place: int) -> int | None:
+    def _index(self, session: _Session, run: BlockBatch, place: int) -> int | None:
         """The index of the session's message that matches a block: the expected one, else any other with its time and text."""
         history, expected = session.history, session.expected
         time, text = run.times[place], run.texts[place]
         if not time.isdigit() or (time[:1] == b"0" and len(time) > 1):
             return None
         sent_at = int(time)
-        if expected < len(history) and history.is_sent(expected, Sent(sent_at, text)):
+        if expected < len(history) and history.is_sent(expected, SentMessage(sent_at, text)):
             return expected
-        found = history.find(sent_at, text)
-        return next((index for index in found if not session.seen[index]), found[0] if found else None)
+        matches = history.find(sent_at, text)
+        return next((index for index in matches if not session.seen[index]), matches[0] if matches else None)
 
-    def _unknown(self, session: _Session, run: Run, place: int) -> None:
+    def _unknown(self, session: _Session, run: BlockBatch, place: int) -> None:
         """Handle a block of a known session that matches none of its messages: older or newer than the history, or invented."""
         history = session.history
         older = history.first > 1 and session.expected == 0
@@ -193,7 +195,7 @@ class HistoryJudge:
         history = session.history
         return self._histories.lines_about(history.name, history.first + index, history.sent(index))[:1]
 
-    def _watch_time(self, history: SessionHistory, index: int, run: Run, place: int) -> None:
+    def _watch_time(self, history: SessionHistory, index: int, run: BlockBatch, place: int) -> None:
         """Promise 5, checked in file order: no message may have been acknowledged before one above it was sent."""
         boot = history.boot_of(index)
         latest = self._latest.get(boot)
@@ -202,8 +204,9 @@ class HistoryJudge:
             early = latest.invoked - history.acked[index]
             self._late.add(
                 f"line {below.line} was acknowledged {early:,} µs before line {above.line} was sent, but comes after it",
-                above, below,
-            )  # fmt: skip
+                above,
+                below,
+            )
         if latest is None or history.invoked[index] > latest.invoked:
             self._latest[boot] = _Latest(history.invoked[index], run, place)
 
@@ -254,28 +257,28 @@ class HistoryJudge:
         if session.instead is not None and session.instead[0] == index:
             _, run, place = session.instead
             time, text = run.times[place], run.texts[place]
-            self._lose(history, index, sent, place_of(run, place), Sent(int(time) if time.isdigit() else -1, text))
+            self._lose(history, index, sent, place_of(run, place), SentMessage(int(time) if time.isdigit() else -1, text))
         else:
             self._lose(history, index, sent)
 
     def _lose(
-        self, history: SessionHistory, index: int, sent: Sent, here: Place | None = None, held: Sent | None = None
+        self, history: SessionHistory, index: int, sent: SentMessage, here: Place | None = None, held: SentMessage | None = None
     ) -> None:
         """What was acknowledged is lost; `held` at `here` is what the file has under its number."""
         if self._loss.first is not None:
             self._loss.add("")
             return
         seq = history.first + index
-        what = f"message {seq} of session {text_of(history.name)}, {_said(sent, held)}, was acknowledged"
+        what = f"message {seq} of session {text_of(history.name)}, {_described(sent, held)}, was acknowledged"
         if here is None or held is None:
             what += " but is not in the file"
         else:
-            what += f", but line {here.line} of the file has {_said(held, sent)} under its number"
+            what += f", but line {here.line} of the file has {_described(held, sent)} under its number"
         lines = self._histories.lines_about(history.name, seq, sent)
         self._loss.add(what, *lines, *([here] if here is not None else []))
 
 
-def _said(sent: Sent, other: Sent | None) -> str:
+def _described(sent: SentMessage, other: SentMessage | None) -> str:
     """A message in short; its time is told where the other one has the same text."""
     text = text_of(sent.text)
     shown = f'"{text if len(text) <= SHORT else f"{text[:SHORT]}…"}"'

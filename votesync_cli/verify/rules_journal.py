@@ -25,7 +25,7 @@ from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names, text_of
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
 
 JOURNAL_DIR = "journal"
@@ -165,10 +165,10 @@ class JournalJudge:
         self._owners = owners
         self._findings = Findings()
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Ignored: the file is read again, along with the journals."""
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
     def finish(self, end: End) -> tuple[Judged]:

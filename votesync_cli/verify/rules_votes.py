@@ -9,9 +9,9 @@ from typing import Any
 
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names
-from votesync_cli.verify.reader import End, Fault, Run
+from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
-from votesync_cli.verify.vote_evidence import Ballot, VoteBook, Voters, nodes_of
+from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, Voters, nodes_of
 from votesync_cli.verify.writers import judge_writers
 
 
@@ -39,7 +39,7 @@ class VotesJudge:
         self._unproven: list[int] = []  # lines
         self._without = 0
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Check each round that ends here."""
         for line, end in run.round_ends():
             self._lines.append(self._line)
@@ -47,7 +47,7 @@ class VotesJudge:
             self._judge(self._line, line, self._offset, end)
             self._line, self._offset = line + 1, end
 
-    def fault(self, fault: Fault) -> None:
+    def fault(self, fault: Malformed) -> None:
         """Left to `framing`."""
 
     def _judge(self, first: int, last: int, start: int, end: int) -> None:
@@ -83,12 +83,12 @@ class VotesJudge:
         elif (yes | maybe).bit_count() >= voters.majority or yes.bit_count() >= before.majority:
             self._unknown(first)
         else:
-            said = names([str(node) for node in nodes_of(yes)], 9)
-            votes = f"{yes.bit_count()} of {voters.size} votes (nodes: {said or 'none'})"
+            supporters = names([str(node) for node in nodes_of(yes)], 9)
+            votes = f"{yes.bit_count()} of {voters.size} votes (nodes: {supporters or 'none'})"
             what = f"{where} is round {ballot.round}, which got only {votes}"
             self._findings.add(what, self._place(first, last))
 
-    def _votes(self, ballot: Ballot, voters: Voters) -> tuple[int, int]:
+    def _votes(self, ballot: LoggedBallot, voters: Voters) -> tuple[int, int]:
         """(members that voted for it, members that may have done so), as bits."""
         book, index = self._book, ballot.round
         yes, maybe = book.votes.get((index, ballot.digest), 0) & voters.nodes, 0

@@ -158,7 +158,7 @@ HISTORY_DAMAGES = (
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
+class DamageTrial:
     """One damage, the rules that detected it, and those that could have; `possible` is empty if the evidence is missing."""
 
     damage: str
@@ -183,7 +183,7 @@ class SelfTest:
     """All trials."""
 
     file: str
-    trials: tuple[Trial, ...]
+    trials: tuple[DamageTrial, ...]
 
     @property
     def exit_code(self) -> int:
@@ -248,7 +248,7 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None) -> SelfTe
 
 def _try(
     damage: Damage, data: bytes, pair: re.Match[bytes], copy: Path, evidence: Evidence, able: frozenset[str]
-) -> Iterator[Trial]:
+) -> Iterator[DamageTrial]:
     damaged = damage.make(data, pair)
     if damaged is None:
         return
@@ -256,7 +256,7 @@ def _try(
     yield _trial(damage.name, damage.breaks, check(copy, evidence), able)
 
 
-def _try_histories(evidence: Evidence, pair: re.Match[bytes], copy: Path, able: frozenset[str]) -> Iterator[Trial]:
+def _try_histories(evidence: Evidence, pair: re.Match[bytes], copy: Path, able: frozenset[str]) -> Iterator[DamageTrial]:
     """Damage the history of the session that the pair's second block is of."""
     assert evidence.histories is not None
     session, time = pair[7].decode(), int(pair[8])
@@ -277,7 +277,7 @@ def _try_histories(evidence: Evidence, pair: re.Match[bytes], copy: Path, able: 
         return
 
 
-def _try_copies(nodes: Iterable[int], data: bytes, copy: Path, able: frozenset[str]) -> Trial:
+def _try_copies(nodes: Iterable[int], data: bytes, copy: Path, able: frozenset[str]) -> DamageTrial:
     """Change a byte in the middle of one node's copy."""
     copies, middle = {node: copy.with_name(f"copy-{node}") for node in nodes}, len(data) // 2
     for path in (copy, *copies.values()):
@@ -286,8 +286,8 @@ def _try_copies(nodes: Iterable[int], data: bytes, copy: Path, able: frozenset[s
     return _trial("a copy has a different byte", ("copies",), check(copy, Evidence(copies=copies)), able)
 
 
-def _trial(name: str, breaks: tuple[str, ...], report: Report, able: frozenset[str]) -> Trial:
+def _trial(name: str, breaks: tuple[str, ...], report: Report, able: frozenset[str]) -> DamageTrial:
     shown = next((verdict.counterexample for verdict in report.failed if verdict.rule in breaks), None)
     line = next((place.line for place in shown.places if not place.source), 0) if shown is not None else 0
     possible = tuple(rule for rule in breaks if rule in able)
-    return Trial(name, possible, tuple(verdict.rule for verdict in report.failed), line)
+    return DamageTrial(name, possible, tuple(verdict.rule for verdict in report.failed), line)

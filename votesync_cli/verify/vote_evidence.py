@@ -27,7 +27,7 @@ _MOST_NOOPS = 16  # rounds without events between two others: a leader begins it
 _MOST_IN_A_BALLOT = 65_536  # rounds: a frame has 8 MiB, a round more than 128 bytes
 
 
-class Ballot(NamedTuple):
+class LoggedBallot(NamedTuple):
     """A leader's proposal: a round of `size` bytes at `offset`; the leader holds it itself."""
 
     round: int
@@ -81,7 +81,7 @@ class Granted(NamedTuple):
 
 
 @dataclass(slots=True)
-class Life:
+class ProcessLife:
     """One run of a node's process. `held`: the last round of its journal when it started; None where that is not logged.
 
     `reach` is the last round that it spoke of, `end` the highest offset that it proposed up to, `place` how far its
@@ -111,7 +111,7 @@ class Misdeed:
 class NodeLog:
     """One node's log, in its order. `is_successor`: its first journal was not the first in this seat, or the seat is new."""
 
-    lives: list[Life] = field(default_factory=list)
+    lives: list[ProcessLife] = field(default_factory=list)
     is_successor: bool = False
     term: int = 0
     granting: Event | None = None  # the grant whose round it has not reported written
@@ -126,8 +126,8 @@ class VoteBook:
         self._voters: dict[int, Voters] = {}  # by the round from which on they vote
         self._changes: list[int] = []  # these rounds, in order
         self.logs: dict[int, NodeLog] = {}
-        self.ballots: dict[int, list[Ballot]] = {}  # by round
-        self.at_offset: dict[int, list[Ballot]] = {}
+        self.ballots: dict[int, list[LoggedBallot]] = {}  # by round
+        self.at_offset: dict[int, list[LoggedBallot]] = {}
         self.votes: dict[tuple[int, str], int] = {}  # nodes as bits
         self.ranged: dict[int, list[Ranged]] = {}
         self.decided: dict[int, set[str]] = {}
@@ -188,8 +188,8 @@ class VoteBook:
         """Whether a ballot at this offset may have been cast though no line says so."""
         if self._proposals_begin is None:
             untold = max(map(self.begins_after, range(self.size)), default=0)
-            told = (ballots[0].offset for index, ballots in self.ballots.items() if index > untold)
-            self._proposals_begin = min(told, default=inf) if untold else 0
+            offsets = (ballots[0].offset for index, ballots in self.ballots.items() if index > untold)
+            self._proposals_begin = min(offsets, default=inf) if untold else 0
         lives = (life for log in self.logs.values() for life in log.lives)
         return offset < self._proposals_begin or any(not life.clean and life.end <= offset for life in lives)
 
@@ -230,7 +230,7 @@ class VoteBook:
         if kind == "start":
             self._start(event)
             return
-        log = self.logs.setdefault(node, NodeLog([Life(None)]))
+        log = self.logs.setdefault(node, NodeLog([ProcessLife(None)]))
         term = event.get("term")
         if isinstance(term, int):
             if term < log.term:
@@ -253,7 +253,7 @@ class VoteBook:
         if event.get("joins") and held == 0:  # a new journal in this seat knows no term yet
             log.term = 0
             log.is_successor = not log.lives
-        log.lives.append(Life(held if isinstance(held, int) else None))
+        log.lives.append(ProcessLife(held if isinstance(held, int) else None))
         log.granting = None
         if isinstance(event.get("nodes"), int):
             self.size = max(self.size, event["nodes"])
@@ -271,7 +271,7 @@ class VoteBook:
 
     def _dropped(self, log: NodeLog, event: Event) -> None:
         """Lines are missing here, as between the end of a process and its next start."""
-        log.lives.append(Life(int(event["last"])))
+        log.lives.append(ProcessLife(int(event["last"])))
         log.granting = None
 
     _thinned = _dropped
@@ -280,10 +280,15 @@ class VoteBook:
         log.lives[-1].clean = True
 
     def _ballot(self, log: NodeLog, event: Event) -> None:
-        ballot = Ballot(
-            int(event["round"]), str(event["digest"]), int(event["term"]), int(event["node"]), int(event["offset"]),
-            int(event["size"]), int(event["count"]),
-        )  # fmt: skip
+        ballot = LoggedBallot(
+            int(event["round"]),
+            str(event["digest"]),
+            int(event["term"]),
+            int(event["node"]),
+            int(event["offset"]),
+            int(event["size"]),
+            int(event["count"]),
+        )
         self._lead(ballot.term, event)
         self.ballots.setdefault(ballot.round, []).append(ballot)
         self.at_offset.setdefault(ballot.offset, []).append(ballot)

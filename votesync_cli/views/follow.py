@@ -30,7 +30,7 @@ MOST_BETWEEN = 1000  # happenings of the past that are kept
 SAY_AGAIN = 10.0  # seconds after which a sampled table says again that it is one
 
 
-class Output(Protocol):
+class TailOutput(Protocol):
     """Where items go."""
 
     def items(self, items: Sequence[Item]) -> None:
@@ -99,9 +99,9 @@ class LastRounds:
 class Show:
     """From log lines to what is printed."""
 
-    def __init__(self, stream: VoteStream, chosen: Selection, output: Output, past: LastRounds) -> None:
+    def __init__(self, stream: VoteStream, selection: Selection, output: TailOutput, past: LastRounds) -> None:
         self.stream = stream
-        self.chosen = chosen
+        self.selection = selection
         self.output = output
         self.past = past
         self.began = time.time()
@@ -110,7 +110,7 @@ class Show:
 
     def print(self, items: Iterable[Item]) -> None:
         """Print what is wanted of these."""
-        self._put(self.past.take((item for item in items if self.chosen.has(item)), self.began))
+        self._put(self.past.take((item for item in items if self.selection.has(item)), self.began))
 
     def end_past(self) -> None:
         """Print what was kept of the past, if that is not done."""
@@ -130,14 +130,14 @@ class Silence:
     def __init__(self, why: Callable[[], str]) -> None:
         self._why = why
         self._asked = 0.0
-        self._said = -1
+        self._explained_at = -1
 
     def look(self, show: Show, heard: float, now: float) -> None:
         """Ask for the reason if nothing was `heard` for a while."""
-        if now - max(heard, self._asked) > QUIET and show.past.over and show.rounds != self._said:
+        if now - max(heard, self._asked) > QUIET and show.past.over and show.rounds != self._explained_at:
             self._asked = now
             if why := self._why():
-                self._said = show.rounds
+                self._explained_at = show.rounds
                 say(why)
 
 
@@ -169,7 +169,7 @@ def _open_round(item: Item) -> int:
     return item.round if isinstance(item, RoundView) and item.state in ("open", "decided") else 0
 
 
-def follow(
+def follow_logs(
     lines: Iterator[LogLine], show: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
 ) -> int:
     """What is there and what comes, until the logs end or nobody reads. `why_quiet`: why nothing comes, if that is known."""
@@ -178,7 +178,7 @@ def follow(
     platform.let_others_go_first(NICE)  # the nodes, where they are on this machine
     reader = LogThread(lines, sampler)
     reader.start()
-    heard = said = time.monotonic()
+    heard = announced = time.monotonic()
     silence = Silence(why_quiet)
     ended = False
     while not ended:
@@ -192,8 +192,8 @@ def follow(
         show.print(show.stream.close() if ended else show.stream.take(now))
         if ended or now - heard > SETTLED:
             show.end_past()
-        if sample and show.past.over and (sampler.look(now) or (sampler.every > 1 and now - said > SAY_AGAIN)):
-            said = now
+        if sample and show.past.over and (sampler.look(now) or (sampler.every > 1 and now - announced > SAY_AGAIN)):
+            announced = now
             show.output.sampled(sampler)
         silence.look(show, heard, now)
         if reader_is_gone(sys.stdout):

@@ -15,7 +15,7 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from votesync_cli.result import File, Part, Quote, Table
-from votesync_cli.views.terminal import WHOLE, Look, console, say
+from votesync_cli.views.terminal import WHOLE, Look, console, print_lines
 from votesync_cli.votes.text import spoken
 
 BAR, LEAST_BAR = 40, 6  # columns of the longest bar, and where there is little room
@@ -37,10 +37,10 @@ def show(result: Any, look: Look, stream: TextIO | None = None) -> None:
     paper = console(stream or sys.stdout, color=look.color, plain=look.plain)
     view = import_module(f"votesync_cli.views.{result.view}") if hasattr(result, "view") else None
     if look.plain:
-        told = view.spoken(result) if view else words(result.page)
-        say(paper, (part for line in told for part in folded(line, paper.width)))
+        sentences = view.spoken(result) if view else words(result.page)
+        print_lines(paper, (part for line in sentences for part in folded(line, paper.width)))
     else:
-        say(paper, view.lines(result, paper) if view else lines(result.page, paper))
+        print_lines(paper, view.lines(result, paper) if view else lines(result.page, paper))
 
 
 def lines(page: Iterable[Part], paper: Console) -> Iterator[str]:
@@ -105,8 +105,8 @@ def _stacked(table: Table, width: int) -> Iterator[str]:
     """One paragraph per row, with the name of the column before each cell; empty cells are omitted."""
     for row in table.rows:
         cells = zip((name.upper().replace(" ", "\xa0") for name in table.columns), row, strict=True)
-        told = "  ".join(f"{name}\xa0{cell}" for name, cell in cells if cell not in {"", "-"})
-        yield from (line.replace("\xa0", " ") for line in folded(told, width, "  "))
+        labelled = "  ".join(f"{name}\xa0{cell}" for name, cell in cells if cell not in {"", "-"})
+        yield from (line.replace("\xa0", " ") for line in folded(labelled, width, "  "))
 
 
 def _quoted(quote: Quote, width: int) -> Iterator[str]:
@@ -132,5 +132,5 @@ def words(page: Iterable[Part]) -> Iterator[str]:
 
 def row_in_words(columns: tuple[str, ...], row: tuple[str, ...]) -> str:
     """`node 0: role leader; term 3`: each cell after the name of its column; empty cells are omitted."""
-    told = [f"{name} {cell}".strip() for name, cell in zip(columns, row, strict=True) if cell not in {"", "-"}]
-    return spoken(": ".join(filter(None, ["".join(told[:1]), "; ".join(told[1:])])))
+    labelled = [f"{name} {cell}".strip() for name, cell in zip(columns, row, strict=True) if cell not in {"", "-"}]
+    return spoken(": ".join(filter(None, ["".join(labelled[:1]), "; ".join(labelled[1:])])))

@@ -47,7 +47,7 @@ VOTE = 9  # columns of a vote that is written in full
 WRITERS = 9  # columns that the last column needs at least
 
 
-class Column(NamedTuple):
+class RoundColumn(NamedTuple):
     """A column; `under` is on the second line of the header."""
 
     title: str
@@ -68,34 +68,34 @@ class RoundTable:
             if self._used + WRITERS <= width:
                 break
 
-    def _of(self, layout: Layout) -> list[Column]:
+    def _of(self, layout: Layout) -> list[RoundColumn]:
         ids = [str(node) for node in self._nodes]
         wide, room = MESSAGES[layout.messages], max(8, (MESSAGES[layout.messages] + 1) * len(ids) - 1)
         return [
-            *([Column("time", 12, lambda view: clock(view.ts, self._zone))] if layout.time else []),
-            Column(" round", 6, lambda view: f"{view.round:>6}"),
-            Column("term", 4, lambda view: f"{'?' if view.term is None else view.term:>4}"),
-            Column("lead", 4, lambda view: f"{_leader(view):>4}"),
-            Column(" msgs", 5, lambda view: f"{count(view.count):>5}")
+            *([RoundColumn("time", 12, lambda view: clock(view.ts, self._zone))] if layout.time else []),
+            RoundColumn(" round", 6, lambda view: f"{view.round:>6}"),
+            RoundColumn("term", 4, lambda view: f"{'?' if view.term is None else view.term:>4}"),
+            RoundColumn("lead", 4, lambda view: f"{_leader(view):>4}"),
+            RoundColumn(" msgs", 5, lambda view: f"{count(view.count):>5}")
             if layout.messages == "total"
-            else Column("messages", room, self._messages, " ".join(f"{name:<{wide}}" for name in ids)),
+            else RoundColumn("messages", room, self._messages, " ".join(f"{name:<{wide}}" for name in ids)),
             self._votes_column(layout.votes, ids),
-            Column("quorum", 6, lambda view: f"{duration(view.quorum_us):>6}"),
-            Column("bytes", 16, lambda view: "-" if view.size is None else f"{view.start}+{view.size}")
+            RoundColumn("quorum", 6, lambda view: f"{duration(view.quorum_us):>6}"),
+            RoundColumn("bytes", 16, lambda view: "-" if view.size is None else f"{view.start}+{view.size}")
             if layout.messages == "exact"
-            else Column("  bytes", 7, lambda view: f"{count(view.size):>7}"),
+            else RoundColumn("  bytes", 7, lambda view: f"{count(view.size):>7}"),
         ]
 
-    def _votes_column(self, form: str, ids: Sequence[str]) -> Column:
+    def _votes_column(self, form: str, ids: Sequence[str]) -> RoundColumn:
         if form == "tally":
-            return Column("votes", 5, lambda view: f"{sum(vote.kind == 'yes' for vote in view.votes.values())}/{len(ids)}")
+            return RoundColumn("votes", 5, lambda view: f"{sum(vote.kind == 'yes' for vote in view.votes.values())}/{len(ids)}")
         gap, wide = (" ", VOTE) if form == "full" else ("", 1)
         under = gap.join(f"{name[-wide:]:<{wide}}" for name in ids)
 
         def cells(view: RoundView) -> str:
             return gap.join(f"{_vote(view.votes.get(node, SILENT))[:wide]:<{wide}}" for node in self._nodes)
 
-        return Column("votes", max(5, len(under)), cells, under)
+        return RoundColumn("votes", max(5, len(under)), cells, under)
 
     @property
     def _used(self) -> int:
@@ -209,8 +209,8 @@ class Sentences:
     def row(self, view: RoundView) -> list[Styled]:
         """A round: who proposed what, who voted how, who wrote it."""
         term = "" if view.term is None else f", term {view.term}"
-        told = "; ".join([*_proposed(view), *_written(view), *endings(view)])
-        return [(spoken(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {told}"), "")]
+        summary = "; ".join([*_proposed(view), *_written(view), *endings(view)])
+        return [(spoken(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
 
     def happenings(self, items: Sequence[Happening]) -> list[Styled]:
         """The events between two rounds."""
@@ -224,21 +224,21 @@ class Sentences:
 def _proposed(view: RoundView) -> list[str]:
     who = f"node {view.leader} proposed" if view.leader is not None else "proposed"
     gathered = ", ".join(f"{got.many} of node {node}" for node, got in sorted(view.messages.items()))
-    told = [f"{who} {some(view.count, 'message')}" + (f" ({gathered})" if gathered else "")]
+    phrases = [f"{who} {some(view.count, 'message')}" + (f" ({gathered})" if gathered else "")]
     for kind in KINDS:
         nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
         if kind == "no":
-            told += [f"no of node {node}, {view.votes[node].reason}" for node in nodes]
+            phrases += [f"no of node {node}, {view.votes[node].reason}" for node in nodes]
         elif nodes:
-            told.append(f"{kind} of node{'s' if len(nodes) > 1 else ''} {listed(nodes)}")
-    return told + ([f"majority after {duration(view.quorum_us)}"] if view.quorum_us is not None else [])
+            phrases.append(f"{kind} of node{'s' if len(nodes) > 1 else ''} {listed(nodes)}")
+    return phrases + ([f"majority after {duration(view.quorum_us)}"] if view.quorum_us is not None else [])
 
 
 def _written(view: RoundView) -> list[str]:
-    told = []
+    phrases = []
     if view.turns:
         names = [f"{t.writer}" + (f" in place of {t.owner}" if t.stand_in is not None else "") for t in view.turns]
-        told.append(f"written by node {' then node '.join(names)}" + (f" and {view.unlisted} more" if view.unlisted else ""))
+        phrases.append(f"written by node {' then node '.join(names)}" + (f" and {view.unlisted} more" if view.unlisted else ""))
     if view.start is not None and view.end is not None:
-        told.append(f"bytes {view.start:,} to {view.end:,}")
-    return told + ([some(view.attempts, "grant")] if view.attempts > 1 else [])
+        phrases.append(f"bytes {view.start:,} to {view.end:,}")
+    return phrases + ([some(view.attempts, "grant")] if view.attempts > 1 else [])

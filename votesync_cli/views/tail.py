@@ -11,7 +11,7 @@ from rich.console import Console
 
 from votesync_cli.views.page import folded
 from votesync_cli.views.rounds import RoundTable, Sentences, Styled
-from votesync_cli.views.terminal import PIPED, WHOLE, Look, console, painted, say
+from votesync_cli.views.terminal import PIPED, WHOLE, Look, console, painted, print_lines
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item
 from votesync_cli.votes.sampling import Sampler
@@ -38,7 +38,7 @@ class TailOutput:
         self._asked = asked
         self._zone = zone
         self._rows: RoundTable | Sentences | None = Sentences(zone) if plain else None
-        self._said: set[tuple[Any, ...]] = set()
+        self._announced: set[tuple[Any, ...]] = set()
         self._printed = 0
 
     def items(self, items: Iterable[Item]) -> None:
@@ -62,13 +62,13 @@ class TailOutput:
     def _is_news(self, item: Item) -> bool:
         """Whether to print it: repetitions before the next round are left out."""
         if not isinstance(item, Happening):
-            self._said.clear()
+            self._announced.clear()
             return True
         if item.kind not in self._asked and item.is_minor:
             return False
         key = (*likeness(item), item.node)
-        again = key in self._said
-        self._said.add(key)
+        again = key in self._announced
+        self._announced.add(key)
         return not again
 
     def _fitting(self) -> RoundTable | Sentences:
@@ -77,7 +77,7 @@ class TailOutput:
         if isinstance(self._rows, Sentences) or (self._rows is not None and self._rows.width == width):
             return self._rows
         table = RoundTable(self._nodes, width, self._zone)
-        say(self._paper, [*([table.legend()] if self._rows is None else []), *self._header(table)])
+        print_lines(self._paper, [*([table.legend()] if self._rows is None else []), *self._header(table)])
         self._rows, self._printed = table, 0
         return table
 
@@ -93,4 +93,4 @@ class TailOutput:
                 self._printed = 0
             out += [painted(self._paper, part, style) for part in folded(line, self._paper.width)]
             self._printed += 1
-        say(self._paper, out)
+        print_lines(self._paper, out)

@@ -57,12 +57,18 @@ def console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
     columns = os.environ.get("COLUMNS", "")
     wide = int(columns) if columns.isdecimal() and not plain else 0
     return Console(
-        file=stream, width=None if terminal else wide or WHOLE, force_terminal=terminal, theme=Theme(STYLES),
-        color_system="standard" if color else None, highlight=False, markup=False, emoji=False,
-    )  # fmt: skip
+        file=stream,
+        width=None if terminal else wide or WHOLE,
+        force_terminal=terminal,
+        theme=Theme(STYLES),
+        color_system="standard" if color else None,
+        highlight=False,
+        markup=False,
+        emoji=False,
+    )
 
 
-def say(paper: Console, lines: Iterable[str]) -> None:
+def print_lines(paper: Console, lines: Iterable[str]) -> None:
     """Print lines as they are.
 
     Raises: BrokenPipeError where nobody reads any more.

@@ -28,7 +28,7 @@ TOLD_BY_OTHERS = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow"
 TROUBLE = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 
-class Row(NamedTuple):
+class DiagramRow(NamedTuple):
     """A line of the diagram, and whether a round begins with it or something was violated there, for those who jump."""
 
     line: str
@@ -76,18 +76,18 @@ def items(picture: Timeline) -> list[Item]:
     arrows: dict[tuple[str, int | None], list[Arrow]] = defaultdict(list)
     for arrow in picture.arrows:
         arrows[arrow.kind, arrow.round].append(arrow)
-    found = [item for mark in picture.marks if (item := _of_mark(mark, arrows, picture)) is not None]
+    entries = [item for mark in picture.marks if (item := _of_mark(mark, arrows, picture)) is not None]
     givers = {(a.round, a.to, a.arrives): a.lane for a in picture.arrows if a.kind in ("grant", "pass")}
-    found += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start))) for bar in picture.bars]
+    entries += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start))) for bar in picture.bars]
     for band in picture.bands:
         if band.kind == "paused":
-            found.append(Item(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
-    found += [Item(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations]
-    return sorted(found, key=lambda item: (item.t, item.order))
+            entries.append(Item(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
+    entries += [Item(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations]
+    return sorted(entries, key=lambda item: (item.t, item.order))
 
 
 def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], picture: Timeline) -> Item | None:
-    def said(order: int, sign: str, others: Sequence[int] = (), other_sign: str = "", text: str = mark.text) -> Item:
+    def item_of(order: int, sign: str, others: Sequence[int] = (), other_sign: str = "", text: str = mark.text) -> Item:
         return Item(mark.t, order, mark.lane, sign, text, mark.round, others, other_sign)
 
     def senders(kind: str) -> list[int]:
@@ -97,30 +97,30 @@ def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], pict
         case "ballot":
             sent = [arrow for arrow in arrows["ballot", mark.round] if arrow.lane == mark.lane]
             began = min((arrow.t for arrow in sent), default=mark.t)  # before its leader logged it
-            return said(1, "■", [arrow.to for arrow in sent])._replace(t=began)
+            return item_of(1, "■", [arrow.to for arrow in sent])._replace(t=began)
         case "decided":
-            return said(3, "◆", senders("vote"), "●")
+            return item_of(3, "◆", senders("vote"), "●")
         case "written":
             late = senders("late")
-            return said(6, "▪", late, "○", mark.text + (f"; late votes of {listed(late)}" if late else ""))
+            return item_of(6, "▪", late, "○", mark.text + (f"; late votes of {listed(late)}" if late else ""))
         case "vote" if isinstance(mark.event, Vote) and not mark.event.ok:
-            return said(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
+            return item_of(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
         case "grant" if isinstance(mark.event, Grant) and mark.event.reason:
-            return said(4, "•")
+            return item_of(4, "•")
         case "leader":
             voters = [a.lane for a in arrows["elects", None] if a.to == mark.lane and a.arrives == mark.t]
-            return said(3, "★", voters, "●", f"term {mark.term}: {mark.text}")
+            return item_of(3, "★", voters, "●", f"term {mark.term}: {mark.text}")
         case "send":
-            return said(7, "•", [a.to for a in arrows["send", mark.round] if a.lane == mark.lane and a.t == mark.t])
+            return item_of(7, "•", [a.to for a in arrows["send", mark.round] if a.lane == mark.lane and a.t == mark.t])
         case "ok":
-            return said(7, "•", [a.lane for a in arrows["ack", mark.round] if a.to == mark.lane and a.t == mark.t], "•")
+            return item_of(7, "•", [a.lane for a in arrows["ack", mark.round] if a.to == mark.lane and a.t == mark.t], "•")
         case "turn" if mark.stale:
-            return said(5, "•")
+            return item_of(5, "•")
         case kind if kind in TOLD_BY_OTHERS or (isinstance(mark.event, Election) and mark.event.pre):
             return None
         case kind:
             who = "" if mark.lane >= picture.nodes or kind == "timeout" else f"{picture.lanes[mark.lane]} "
-            return said(4, "✗" if kind in TROUBLE else "•", text=who + mark.text)
+            return item_of(4, "✗" if kind in TROUBLE else "•", text=who + mark.text)
 
 
 def _of_bar(bar: Bar, giver: int | None) -> Item:
@@ -147,7 +147,7 @@ class Drawing:
         legend = [line.replace("_", " ") for line in folded(LEGEND, self._width)]
         return [*self._picture.notes, *legend, f"{'seconds':>10}  {'round':<6}{names}".rstrip()[: self._width]]
 
-    def rows(self) -> Iterator[Row]:
+    def rows(self) -> Iterator[DiagramRow]:
         """One line per event, or more if its text needs them."""
         state = Lanes(self._picture)
         for item in items(self._picture):
@@ -155,9 +155,9 @@ class Drawing:
             first, *more = folded(item.text, self._room)
             lanes = self._lanes(item, state) if item.lane >= 0 else "✗" * self._cell * len(self._picture.lanes)
             line = f"{item.t / 1e6:>10.4f}  {about:<6}{lanes} {first}"
-            yield Row(line[: self._width], item.sign == "■", item.lane < 0)
+            yield DiagramRow(line[: self._width], item.sign == "■", item.lane < 0)
             for text in more:
-                yield Row(f"{'':{LEFT}}{''.join(self._bare(item.t, state))} {text}"[: self._width])
+                yield DiagramRow(f"{'':{LEFT}}{''.join(self._bare(item.t, state))} {text}"[: self._width])
 
     def _name(self, lane: Lane) -> str:
         if self._cell > len(str(lane)):
@@ -195,7 +195,7 @@ class Lanes:
             spans[bar.lane].append((bar.start, bar.end, "held"))
         for band in picture.bands:
             spans[band.lane].append((band.start, band.end, "down" if band.kind in STATES else "fault"))
-        self._later = [sorted(found, reverse=True) for found in spans]
+        self._later = [sorted(lane_spans, reverse=True) for lane_spans in spans]
         self._now: list[list[tuple[int, int, str]]] = [[] for _ in picture.lanes]
 
     def at(self, lane: int, t: int) -> str:

@@ -13,7 +13,7 @@ from votesync_cli.insight.snapshot import Board, NodeLine
 from votesync_cli.result import Part, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import RoundTable
-from votesync_cli.views.terminal import Look, console, painted, say
+from votesync_cli.views.terminal import Look, console, painted, print_lines
 from votesync_cli.votes.faults import faults_text
 from votesync_cli.votes.text import clock, count, duration, sparkline
 from votesync_cli.votes.wording import fold, sentence
@@ -43,8 +43,8 @@ def spoken(board: Board, zone: tzinfo | None = None) -> Iterator[str]:
 
 def changes(before: Board, board: Board, zone: tzinfo | None = None) -> Iterator[str]:
     """What has happened since the picture before, in words."""
-    known = {*_lasting(before), *page.words(events(before, zone))}
-    return (line for line in (*page.words(events(board, zone)), *_lasting(board)) if line not in known)
+    previous = {*_lasting(before), *page.words(events(before, zone))}
+    return (line for line in (*page.words(events(board, zone)), *_lasting(board)) if line not in previous)
 
 
 def _summary(board: Board) -> list[Part]:
@@ -125,16 +125,23 @@ def cells(board: Board, node: NodeLine) -> dict[str, str]:
     ]
     links = f"to {','.join(map(str, broken))}" if broken else "-"
     return {
-        "node": str(node.node), "role": _role(node), "term": count(node.term), "vote": vote,
-        "round": count(node.last), "written": count(node.written), "missed": str(missed), "queue": count(node.queue),
-        "lag": count(node.lag), "no link": links,
-    }  # fmt: skip
+        "node": str(node.node),
+        "role": _role(node),
+        "term": count(node.term),
+        "vote": vote,
+        "round": count(node.last),
+        "written": count(node.written),
+        "missed": str(missed),
+        "queue": count(node.queue),
+        "lag": count(node.lag),
+        "no link": links,
+    }
 
 
 def watch(boards: Iterable[Board], look: Look) -> None:
     """Say what there is, then what has changed, for as long as there are boards."""
     paper, before = console(sys.stdout, color=look.color, plain=look.plain), None
     for board in boards:
-        told = spoken(board) if before is None else changes(before, board)
-        say(paper, (part for line in told for part in page.folded(line, paper.width)))
+        sentences = spoken(board) if before is None else changes(before, board)
+        print_lines(paper, (part for line in sentences for part in page.folded(line, paper.width)))
         before = board

@@ -38,7 +38,7 @@ class Block:
 class FileRound:
     """The `ordinal`-th round in the file, from byte `start` and line `first`. `end` and `last` are None if it is not closed.
 
-    `find` sets `block` if it was asked for a block, and `is_separator` if it was asked for the line that closes the round.
+    `find_round` sets `block` if it was asked for a block, and `is_separator` if asked for the line that closes the round.
     """
 
     start: int
@@ -86,14 +86,14 @@ class Wanted(NamedTuple):
     message: tuple[str, int] | None = None
 
 
-def find(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
+def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
     """Find the round that contains what is wanted."""
-    for found in rounds_in(lines):
-        if wanted.offset == found.start:
-            return found
-        if wanted.line is not None and wanted.line == found.last:
-            return replace(found, is_separator=True)
-        for block in found.blocks:
+    for round_ in rounds_in(lines):
+        if wanted.offset == round_.start:
+            return round_
+        if wanted.line is not None and wanted.line == round_.last:
+            return replace(round_, is_separator=True)
+        for block in round_.blocks:
             if wanted.line in (block.line, block.line + 1) or wanted.message == (block.session, block.number):
-                return replace(found, block=block)
+                return replace(round_, block=block)
     return None

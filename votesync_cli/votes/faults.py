@@ -42,9 +42,14 @@ class FaultRule:
     def to_json(self) -> dict[str, Any]:
         """The rule as the node reported it."""
         return {
-            "id": self.number, "kind": self.kind, "from": list(self.sources), "to": list(self.targets),
-            "amount": self.amount, "jitter": self.jitter, "left_ms": self.left_ms,
-        }  # fmt: skip
+            "id": self.number,
+            "kind": self.kind,
+            "from": list(self.sources),
+            "to": list(self.targets),
+            "amount": self.amount,
+            "jitter": self.jitter,
+            "left_ms": self.left_ms,
+        }
 
     @property
     def amount_text(self) -> str:
@@ -76,7 +81,7 @@ class FaultRule:
         return f"{self.kind}{links}{amount}{'' if self.left_ms is None else f', ends {end_text([self.left_ms])}'}"
 
 
-def merged(rules: Sequence[FaultRule]) -> list[FaultRule]:
+def merge_cuts(rules: Sequence[FaultRule]) -> list[FaultRule]:
     """The rules of one node, with cuts that divide all the nodes they name into groups merged into one `partition`."""
     cuts = [rule for rule in rules if rule.kind == "cut"]
     everyone = {node for rule in cuts for node in (*rule.sources, *rule.targets)}
@@ -89,11 +94,11 @@ def merged(rules: Sequence[FaultRule]) -> list[FaultRule]:
 
 
 def merged_by_node(rules: Iterable[tuple[int, FaultRule]]) -> Iterator[tuple[int, FaultRule]]:
-    """The (node, rule) pairs of a cluster, with the rules of each node `merged`."""
+    """The (node, rule) pairs of a cluster, with the rules of each node `merge_cuts`."""
     by_node: dict[int, list[FaultRule]] = {}
     for node, rule in rules:
         by_node.setdefault(node, []).append(rule)
-    return ((node, rule) for node, found in by_node.items() for rule in merged(found))
+    return ((node, rule) for node, of_node in by_node.items() for rule in merge_cuts(of_node))
 
 
 def faults_text(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
@@ -107,9 +112,9 @@ def faults_text(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
 
 def end_text(left_ms: Iterable[float | None]) -> str:
     """When the last of several rules expires: `in 12.0 s`, or `never` if one does not."""
-    known = list(left_ms)
-    ends = [left for left in known if left is not None]
-    return f"in {max(ends) / 1000:.1f} s" if len(ends) == len(known) else "never"
+    remaining = list(left_ms)
+    ends = [left for left in remaining if left is not None]
+    return f"in {max(ends) / 1000:.1f} s" if len(ends) == len(remaining) else "never"
 
 
 def _listed(nodes: Sequence[int]) -> str:

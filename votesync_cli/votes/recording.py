@@ -82,6 +82,12 @@ class Recording:
         return tuple(sorted({session for session, _ in self.sent}, key=session_key))
 
     @property
+    def clock_notes(self) -> list[str]:
+        """A caveat if not all events were logged by the same clock."""
+        note = f"{self.by_wall:,} events are placed by wall-clock time, since another machine logged them."
+        return [note] if self.by_wall else []
+
+    @property
     def rounds_by_offset(self) -> dict[int, int]:
         """The numbers of the rounds, by where they begin in the file."""
         return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
@@ -166,14 +172,14 @@ def _note_message(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sen
             sent.setdefault((session, seq), Sent(session, seq, time, text)).tries.append((t, node))
         case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)}:
             for seq in range(first, min(last, first + 100_000) + 1):
-                known = sent.get((session, seq))
-                if known is not None and known.outcome != "ok":
-                    known.tries.append((t, node))
+                message = sent.get((session, seq))
+                if message is not None and message.outcome != "ok":
+                    message.tries.append((t, node))
         case {"event": "ok" | "fail" | "unknown" as outcome, "seq": int(seq)}:
-            known = sent.get((session, seq))
-            if known is not None and known.outcome != "ok":
-                known.outcome, known.answered, known.code = outcome, t, str(event.get("code") or "")
-                known.round, known.offset = _whole(event.get("round")), _whole(event.get("offset"))
+            message = sent.get((session, seq))
+            if message is not None and message.outcome != "ok":
+                message.outcome, message.answered, message.code = outcome, t, str(event.get("code") or "")
+                message.round, message.offset = _whole(event.get("round")), _whole(event.get("offset"))
         case _:
             return False
     return True
@@ -229,12 +235,12 @@ def deeds_of(lines: Iterable[bytes]) -> list[Deed]:
 
 def pauses(deeds: Iterable[Deed], base: int | None, end: int) -> list[tuple[int, int, int]]:
     """(start, end, node) for each pause; one that was never ended lasts until `end`."""
-    found = []
+    spans = []
     paused: dict[int, int] = {}
     for deed in deeds:
         t, node = deed.at(base), deed.node
         if node is not None and deed.verb == "pause":
             paused.setdefault(node, t)
         elif node is not None and node in paused:
-            found.append((paused.pop(node), t, node))
-    return found + [(t, max(t, end), node) for node, t in paused.items()]
+            spans.append((paused.pop(node), t, node))
+    return spans + [(t, max(t, end), node) for node, t in paused.items()]

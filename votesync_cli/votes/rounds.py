@@ -78,15 +78,15 @@ class Proposal:
     @property
     def leader(self) -> int | None:
         """The node that proposed it, if that node's log says so."""
-        said = self.ballot or self.decided
-        return said.node if said is not None else None
+        event = self.ballot or self.decided
+        return event.node if event is not None else None
 
 
 @dataclass(slots=True)
 class RoundTrace:
     """All events of one round, including votes that cover several rounds.
 
-    `chosen` is the proposal that was decided, or most likely was. It is None if another round took its place.
+    `winner` is the proposal that was decided, or most likely was. It is None if another round took its place.
     """
 
     round: int
@@ -96,7 +96,7 @@ class RoundTrace:
     turns: list[Turn] = field(default_factory=list)
     timeouts: list[Timeout] = field(default_factory=list)
     written: list[Written] = field(default_factory=list)
-    chosen: Proposal | None = None
+    winner: Proposal | None = None
     state: RoundState = "open"
 
     def supporters(self, proposal: Proposal) -> set[int]:
@@ -167,19 +167,31 @@ class RoundView:
     def to_json(self) -> dict[str, Any]:
         """The row as `tail --json` prints it."""
         return {
-            "event": ROUND, "round": self.round, "state": self.state, "term": self.term, "leader": self.leader, "ts": self.ts,
-            "digest": self.digest, "count": self.count, "start": self.start, "end": self.end, "bytes": self.size,
+            "event": ROUND,
+            "round": self.round,
+            "state": self.state,
+            "term": self.term,
+            "leader": self.leader,
+            "ts": self.ts,
+            "digest": self.digest,
+            "count": self.count,
+            "start": self.start,
+            "end": self.end,
+            "bytes": self.size,
             "messages": {str(node): {"count": g.many, "earliest": g.earliest} for node, g in sorted(self.messages.items())},
             "votes": {str(node): vote.to_json() for node, vote in sorted(self.votes.items())},
-            "quorum_us": self.quorum_us, "written_us": self.written_us,
+            "quorum_us": self.quorum_us,
+            "written_us": self.written_us,
             "turns": [
                 {"writer": turn.writer, "owner": turn.owner, "messages": turn.messages, "start": turn.start, "end": turn.end}
                 for turn in self.turns
             ],
             "unlisted": self.unlisted,
-            "attempts": self.attempts, "stalls": self.stalls,
-            "finisher": self.finisher, "finished_term": self.finished_term,
-        }  # fmt: skip
+            "attempts": self.attempts,
+            "stalls": self.stalls,
+            "finisher": self.finisher,
+            "finished_term": self.finished_term,
+        }
 
 
 Item = RoundView | Happening
@@ -189,7 +201,7 @@ Item = RoundView | Happening
 class RoundFold:
     """The rounds that have not been emitted yet."""
 
-    told: int = -1
+    emitted: int = -1
     _traces: dict[int, RoundTrace] = field(default_factory=dict)
     _order: list[int] = field(default_factory=list)  # a heap of the rounds that somebody proposed
     _written: deque[Written] = field(default_factory=deque)  # by term, then round
@@ -209,7 +221,7 @@ class RoundFold:
         """Add an event."""
         if isinstance(event, Repair):
             self._repairs.append(event)
-        if not isinstance(event, AboutRound) or event.round <= self.told:
+        if not isinstance(event, AboutRound) or event.round <= self.emitted:
             return
         trace = self.trace(event.round)
         match event:
@@ -225,7 +237,7 @@ class RoundFold:
                     proposal.decided = event
             case Written():
                 trace.written.append(event)
-                insort(self._written, event, key=lambda known: (known.term, known.round))
+                insort(self._written, event, key=lambda report: (report.term, report.round))
             case Grant():
                 trace.grants.append(event)
             case Turn():
@@ -237,7 +249,7 @@ class RoundFold:
         trace.votes.append(vote)
         if vote.ok and vote.digest:  # a killed leader may not have logged its last ballots
             self._proposal(trace, vote.digest, vote)
-        for index in range(max(vote.first, vote.round - MOST_AT_ONCE, self.told + 1), vote.round):
+        for index in range(max(vote.first, vote.round - MOST_AT_ONCE, self.emitted + 1), vote.round):
             self.trace(index).votes.append(vote)
 
     def trace(self, index: int) -> RoundTrace:
@@ -251,7 +263,7 @@ class RoundFold:
         if not trace.proposals:
             heapq.heappush(self._order, trace.round)
         proposal = trace.proposals.setdefault(digest, Proposal(digest, event))
-        proposal.first = min(proposal.first, event, key=lambda said: (said.term, said.ts, said.node, said.seq))
+        proposal.first = min(proposal.first, event, key=lambda mention: (mention.term, mention.ts, mention.node, mention.seq))
         return proposal
 
     # --- how a round ended ---
@@ -259,19 +271,19 @@ class RoundFold:
     def ending(self, index: int) -> Event | None:
         """The first event, by term and position, that shows that the round is in the file; None if there is none yet."""
         written = next((event for event in self._written if event.round >= index), None)
-        chosen = self._winner(index, written.term if written else None)
-        ballot = chosen.ballot
+        winner = self._winner(index, written.term if written else None)
+        ballot = winner.ballot
         if ballot is None:
             return written
-        if ballot.count == 0 and chosen.decided is not None:  # nothing to write
-            return chosen.decided
-        found: list[Event] = [event for event in self._repairs if event.end >= ballot.end and event.term >= ballot.term]
-        return min([*found, *([written] if written else [])], key=lambda event: (event.term, event.seq), default=None)
+        if ballot.count == 0 and winner.decided is not None:  # nothing to write
+            return winner.decided
+        repairs: list[Event] = [event for event in self._repairs if event.end >= ballot.end and event.term >= ballot.term]
+        return min([*repairs, *([written] if written else [])], key=lambda event: (event.term, event.seq), default=None)
 
     def last_word(self, index: int) -> Event:
         """The last known event of a round that was never reported as written."""
-        chosen = self._winner(index, None)
-        return chosen.decided or chosen.ballot or chosen.first
+        winner = self._winner(index, None)
+        return winner.decided or winner.ballot or winner.first
 
     def _winner(self, index: int, term: int | None) -> Proposal:
         """The proposal that a leader reports as decided, or else the one with the most votes, or else the newest."""
@@ -304,14 +316,16 @@ class RoundFold:
         """
         end = ending or self.last_word(index)
         trace, winner = self._traces[index], self._winner(index, end.term)
-        trace.chosen = None if self._is_lost(index, winner) else winner
+        trace.winner = None if self._is_lost(index, winner) else winner
         trace.state = "written" if ending else "decided" if winner.decided else "open"
-        told = sorted(trace.proposals.values(), key=lambda proposal: (proposal is trace.chosen, proposal.term, proposal.digest))
-        for proposal in told:
-            is_known = self.told >= 0 or proposal.ballot is not None or proposal.decided is not None
-            if is_known and (proposal is trace.chosen or proposal.term <= end.term):
-                yield _view(trace, proposal, end, sorted(nodes), trace.state if proposal is trace.chosen else "replaced")
-        self._forget(index, trace.chosen.ballot if trace.chosen else None)
+        proposals = sorted(
+            trace.proposals.values(), key=lambda proposal: (proposal is trace.winner, proposal.term, proposal.digest)
+        )
+        for proposal in proposals:
+            is_known = self.emitted >= 0 or proposal.ballot is not None or proposal.decided is not None
+            if is_known and (proposal is trace.winner or proposal.term <= end.term):
+                yield _view(trace, proposal, end, sorted(nodes), trace.state if proposal is trace.winner else "replaced")
+        self._forget(index, trace.winner.ballot if trace.winner else None)
 
     def _is_lost(self, index: int, proposal: Proposal) -> bool:
         """Whether a no-op, which is never logged, was decided instead. Then a later leader's next round starts where it did.
@@ -333,7 +347,7 @@ class RoundFold:
     def _forget(self, index: int, ballot: Ballot | None) -> None:
         del self._traces[index]
         heapq.heappop(self._order)
-        self.told = index
+        self.emitted = index
         while self._written and self._written[0].round <= index:
             self._written.popleft()
         if ballot is not None and self._repairs:

@@ -77,7 +77,9 @@ class Sampler:
             return False
         self.rate = (self.highest - self._at) / passed
         self._looked, self._at = now, self.highest
-        wanted = share(self.rate, self.shown) if self.rate > (self.above if self.every == 1 else self.above / 2) else 1
+        wanted = (
+            sampling_interval(self.rate, self.shown) if self.rate > (self.above if self.every == 1 else self.above / 2) else 1
+        )
         a_step_down = 1 < wanted < self.every <= 2.5 * wanted
         if wanted == self.every or a_step_down:
             self._before = self.every  # by now, all logs have passed the rounds before the last change
@@ -122,7 +124,7 @@ def mentions_round(line: str, number: int) -> bool:
     return last is not None and int(last[1]) >= number >= int((_FIRST.search(line) or last)[1])
 
 
-def share(rate: float, shown: float = SHOWN) -> int:
+def sampling_interval(rate: float, shown: float = SHOWN) -> int:
     """The sampling interval for a rate in rounds per second: 1, 2, 5, 10, 20, 50 …"""
     return next(step for step in round_numbers() if rate / step <= shown)
 
@@ -136,11 +138,11 @@ def begin_of_last(rounds: int, read: Callable[[int], Sequence[Sequence[str]]]) -
     count = LINES * rounds
     while True:
         logs = [(2 * len(lines) < count, list(_rounds_in(lines))) for lines in read(count)]
-        floor = max((index for _, found in logs for index, _ in found), default=0) - rounds
+        floor = max((index for _, mentions in logs for index, _ in mentions), default=0) - rounds
         if floor <= 0 and all(is_whole for is_whole, _ in logs):
             return None
-        if all(is_whole or any(index <= floor for index, _ in found) for is_whole, found in logs):
-            return min((ts for _, found in logs for index, ts in found if index > floor), default=None)
+        if all(is_whole or any(index <= floor for index, _ in mentions) for is_whole, mentions in logs):
+            return min((ts for _, mentions in logs for index, ts in mentions if index > floor), default=None)
         count *= 4
 
 

@@ -155,14 +155,14 @@ class VoteStream:
             return False
         return event.ts <= end.ts or (in_time and event.seq < self._rounds.vote_place(index, event.node))
 
-    def _tell_happenings(self, chosen: list[_Waiting], out: list[Item]) -> None:
-        if chosen:
-            gone = {id(waiting) for waiting in chosen}
+    def _tell_happenings(self, due: list[_Waiting], out: list[Item]) -> None:
+        if due:
+            gone = {id(waiting) for waiting in due}
             self._waiting = [waiting for waiting in self._waiting if id(waiting) not in gone]
-            out.extend(waiting.happening for waiting in _in_order(chosen))
+            out.extend(waiting.happening for waiting in _in_order(due))
 
 
-def _in_order(chosen: list[_Waiting]) -> list[_Waiting]:
+def _in_order(due: list[_Waiting]) -> list[_Waiting]:
     """Sort happenings between two rounds by time, except where the logs prove another order around an election.
 
     What a node logged before it voted for a leader comes before that leader's election, and what it logged once it knew the
@@ -170,14 +170,14 @@ def _in_order(chosen: list[_Waiting]) -> list[_Waiting]:
     """
     elected: dict[int, tuple[float, tuple[int, ...]]] = {}
     latest = 0.0
-    for leader in sorted((w.happening for w in chosen if isinstance(w.happening, Leader)), key=lambda leader: leader.term):
+    for leader in sorted((w.happening for w in due if isinstance(w.happening, Leader)), key=lambda leader: leader.term):
         latest = max(latest, leader.ts)
         elected[leader.term] = (latest, leader.votes)
 
     def rank(waiting: _Waiting) -> tuple[float, int, int, int, int]:
-        phase, said = waiting
-        after = max((at for term, (at, _) in elected.items() if (term, 1) <= (said.term, phase)), default=0.0)
-        voted = (at for term, (at, votes) in elected.items() if (term, 1) > (said.term, phase) and said.node in votes)
-        return (min(max(said.ts, after), min(voted, default=math.inf)), said.term, phase, said.node, said.seq)
+        phase, event = waiting
+        after = max((at for term, (at, _) in elected.items() if (term, 1) <= (event.term, phase)), default=0.0)
+        voted = (at for term, (at, votes) in elected.items() if (term, 1) > (event.term, phase) and event.node in votes)
+        return (min(max(event.ts, after), min(voted, default=math.inf)), event.term, phase, event.node, event.seq)
 
-    return sorted(chosen, key=rank)
+    return sorted(due, key=rank)

@@ -65,9 +65,15 @@ def sparkline(values: Sequence[float]) -> str:
 # --- for screen readers (`--plain`) ---
 
 _UNITS = {
-    "µs": "microsecond", "us": "microsecond", "ms": "millisecond", "s": "second", "min": "minute",
-    "kB": "kilobyte", "MB": "megabyte", "GB": "gigabyte",
-}  # fmt: skip
+    "µs": "microsecond",
+    "us": "microsecond",
+    "ms": "millisecond",
+    "s": "second",
+    "min": "minute",
+    "kB": "kilobyte",
+    "MB": "megabyte",
+    "GB": "gigabyte",
+}
 _AMOUNT = re.compile(r"(?<![\w.,+:-])(\d[\d,]*(?:\.\d+)?) ?(µs|us|ms|s|min|[kMG]B)(?!\w|:\d)")
 _READ = (
     (re.compile(r" ?± ?"), " plus or minus "),

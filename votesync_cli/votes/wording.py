@@ -15,7 +15,7 @@ import msgspec
 
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
-from votesync_cli.votes.faults import merged
+from votesync_cli.votes.faults import merge_cuts
 from votesync_cli.votes.text import duration, listed, nodes_text, some
 
 MOST_WRITERS = 12  # named in a phrase
@@ -137,7 +137,7 @@ def _about_round(event: Event) -> str:
 
 def faults_phrase(faults: Sequence[events.Fault]) -> tuple[str, str]:
     """The name and the description of simultaneous faults of one kind at a node. Cuts may amount to a partition."""
-    rules = merged([fault.detail for fault in faults])
+    rules = merge_cuts([fault.detail for fault in faults])
     return rules[0].kind, "; ".join(dict.fromkeys(map(str, rules)))
 
 
@@ -227,7 +227,7 @@ def _with_partitions(items: Sequence[Happening]) -> Iterator[Happening]:
     for item in items:
         if isinstance(item, events.Fault) and item.fault == "cut":
             cuts.setdefault(item.node, []).append(item)
-    rules = {node: merged([cut.detail for cut in found])[0] for node, found in cuts.items()}
+    rules = {node: merge_cuts([cut.detail for cut in of_node])[0] for node, of_node in cuts.items()}
     for item in items:
         if not isinstance(item, events.Fault) or item.fault != "cut" or not rules[item.node].groups:
             yield item

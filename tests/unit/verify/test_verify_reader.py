@@ -12,15 +12,15 @@ from verify_maker import blocks, closed, file_of, good_rounds
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.verify import reader
-from votesync_cli.verify.reader import End, Fault, Run, read
+from votesync_cli.verify.reader import BlockBatch, End, Malformed, read
 
 
-def pieces(data: bytes) -> tuple[list[Run], list[Fault], End]:
+def pieces(data: bytes) -> tuple[list[BlockBatch], list[Malformed], End]:
     runs, faults, end = [], [], None
     for piece in read(io.BytesIO(data)):
-        if isinstance(piece, Run):
+        if isinstance(piece, BlockBatch):
             runs.append(piece)
-        elif isinstance(piece, Fault):
+        elif isinstance(piece, Malformed):
             faults.append(piece)
         else:
             assert end is None
@@ -93,7 +93,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size: int) -> None:
             return super().read(size)
 
     data = file_of(good_rounds(20)) + b"garbage\n" + closed((1, "é", 5, "x y")) + closed((1, "c", 5, "é"))
-    slow = [piece for piece in read(Drip(data)) if isinstance(piece, Run)]
+    slow = [piece for piece in read(Drip(data)) if isinstance(piece, BlockBatch)]
     assert [(run.line_of(i), run.body_of(i)) for run in slow for i in range(len(run))] == [row[::2] for row in by_lines(data)]
     assert [end for run in slow for end in run.round_ends()] == ends_by_lines(data)
 
@@ -165,9 +165,9 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it() -> None:
     found = list(read(stream))  # type: ignore[arg-type]
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    faults = [piece for piece in found if isinstance(piece, Fault)]
+    faults = [piece for piece in found if isinstance(piece, Malformed)]
     assert [fault.line for fault in faults] == [4]
-    assert [(run.line_of(0), run.texts[0]) for run in found if isinstance(run, Run)] == [(1, b"1"), (5, b"2")]
+    assert [(run.line_of(0), run.texts[0]) for run in found if isinstance(run, BlockBatch)] == [(1, b"1"), (5, b"2")]
     assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK
 
 

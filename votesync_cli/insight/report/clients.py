@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 from votesync_cli.insight.numbers import Spread, inversions, spread
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
-from votesync_cli.verify.reader import Run
+from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.votes.recording import onto_axis, session_key
 
 
-class Client(NamedTuple):
+class ClientStats(NamedTuple):
     """One session. `wait` is the time from the first attempt to send a message to its acknowledgement, in microseconds.
 
     `resent` counts retries, `open` messages without an answer.
@@ -38,7 +38,7 @@ class Client(NamedTuple):
 class Clients:
     """All sessions. `acks` and `waits` are parallel; `sends` has the time of every message on the common axis."""
 
-    rows: list[Client] = field(default_factory=list)
+    rows: list[ClientStats] = field(default_factory=list)
     acks: array[int] = field(default_factory=lambda: array("q"))
     waits: array[int] = field(default_factory=lambda: array("q"))
     sends: dict[bytes, array[int]] = field(default_factory=dict)
@@ -81,11 +81,11 @@ def _moved(times: array[int], shifts: list[tuple[int, int]]) -> array[int]:
     return out
 
 
-def _row(name: str, own: SessionHistory, waits: array[int]) -> Client:
+def _row(name: str, own: SessionHistory, waits: array[int]) -> ClientStats:
     sent = len(own) - len(own.holes)
     acked = sum(1 for ack in own.acked if ack != NEVER)
     mean = sum(waits) / len(waits) if waits else None
-    return Client(
+    return ClientStats(
         name, sent, acked, len(own.failed), max(0, sent - acked - len(own.failed)), len(own.resends), spread(waits), mean
     )
 
@@ -132,7 +132,7 @@ def overtaking(order: Sequence[int], sent: Sequence[int], names: Sequence[str], 
         names[client]: Overtaken(count, len(leads.get(client, ())), spread(leads.get(client, ())))
         for client, count in sorted(many.items())
     }
-    every = [lead for found in leads.values() for lead in found]
+    every = [lead for amounts in leads.values() for lead in amounts]
     return Overtaking(len(order), len(every), _pairs(order, sent), spread(every), clients, unplaced)
 
 
@@ -159,19 +159,19 @@ class OrderReader:
     unplaced: int = 0
     _seen: dict[bytes, list[int]] = field(default_factory=dict)  # session -> its index, its blocks so far
 
-    def feed(self, run: Run) -> None:
+    def feed(self, run: BlockBatch) -> None:
         """Add blocks."""
         for session, time, text in zip(run.sessions, run.times, run.texts, strict=True):
-            known = self._seen.get(session)
-            if known is None:
-                known = self._seen[session] = [len(self.names), 0]
+            counters = self._seen.get(session)
+            if counters is None:
+                counters = self._seen[session] = [len(self.names), 0]
                 self.names.append(session.decode(errors="replace"))
-            known[1] += 1
-            t = self._sent(session, known[1], time, text)
+            counters[1] += 1
+            t = self._sent(session, counters[1], time, text)
             if t is None:
                 self.unplaced += 1
             else:
-                self.order.append(known[0])
+                self.order.append(counters[0])
                 self.sent.append(t)
 
     def result(self) -> Overtaking:

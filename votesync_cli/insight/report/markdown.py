@@ -15,22 +15,22 @@ ROWS = 50  # of the table over time; the page has them all
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~$!&])")
 
 
-def markdown(model: RunReport) -> str:
+def report_markdown(model: RunReport) -> str:
     """The whole report."""
     return "\n\n".join(filter(None, _blocks(model))) + "\n"
 
 
-def text(value: str) -> str:
+def escaped(value: str) -> str:
     """Escape markup."""
     return _SPECIAL.sub(r"\\\1", " ".join(value.split()))
 
 
-def table(found: Table) -> str:
+def markdown_table(data: Table) -> str:
     """A table; numbers are aligned to the right."""
-    if not found.rows:
+    if not data.rows:
         return ""
-    bars = "|".join(" ---: " if name in found.right else " --- " for name in found.columns)
-    rows = ["| " + " | ".join(map(text, row)) + " |" for row in (found.columns, *found.rows)]
+    bars = "|".join(" ---: " if name in data.right else " --- " for name in data.columns)
+    rows = ["| " + " | ".join(map(escaped, row)) + " |" for row in (data.columns, *data.rows)]
     return "\n".join([rows[0], f"|{bars}|", *rows[1:]])
 
 
@@ -43,56 +43,63 @@ def fenced(lines: str) -> str:
 
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.headline(model)
-    yield f"# votesync report: {text(model.title)}"
-    yield text(" ".join(model.story))
-    yield f"**{word}.** {text(sentence)}"
-    yield from (f"*{text(note)}*" for note in model.notes)
+    yield f"# votesync report: {escaped(model.title)}"
+    yield escaped(" ".join(model.story))
+    yield f"**{word}.** {escaped(sentence)}"
+    yield from (f"*{escaped(note)}*" for note in model.notes)
     yield "## Verdict"
-    yield table(tables.rules(model))
+    yield markdown_table(tables.rules(model))
     for verdict in model.verdict.failed if model.verdict is not None else ():
         if verdict.counterexample is not None:
-            yield f"**{text(verdict.rule)}**: {text(verdict.counterexample.what)}"
+            yield f"**{escaped(verdict.rule)}**: {escaped(verdict.counterexample.what)}"
             yield fenced(tables.counterexample(verdict))
     yield from _lacks(model, "file")
     yield "## The run in numbers"
-    yield table(Table(("", "", "measured"), tuple(tables.facts(model))))
+    yield markdown_table(Table(("", "", "measured"), tuple(tables.facts(model))))
     yield "## Throughput and latency"
     if model.curves.rate:
-        yield f"Messages per second, {text(model.curves.rate_of)}:"
+        yield f"Messages per second, {escaped(model.curves.rate_of)}:"
         yield f"`{sparkline(model.curves.rate)}`"
         yield from _thinned(tables.over_time(model))
-    yield table(tables.classes(model))
+    yield markdown_table(tables.classes(model))
     yield from _lacks(model, "votes", "histories")
     yield "## Votes, leaders and faults"
-    yield table(tables.nodes(model))
+    yield markdown_table(tables.nodes(model))
     yield from (*_cut(tables.reigns(model)), *_cut(tables.events(model)), *_lacks(model, "votes"))
     yield "## Fairness of the order"
-    yield from (*map(text, tables.order_sentences(model)), *_cut(tables.fairness(model)))
+    yield from (*map(escaped, tables.order_sentences(model)), *_cut(tables.fairness(model)))
     if model.order is not None and model.order.messages:
-        yield text(tables.definition(model))
+        yield escaped(tables.definition(model))
     yield from _lacks(model, "file", "histories")
+    yield from _moments(model)
+
+
+def _moments(model: RunReport) -> Iterator[str]:
     yield "## Notable moments"
-    found = tables.moments(model)
+    moments = tables.moments(model)
     yield from _cut(
-        Cut(Table(found.table.columns[:3], tuple(row[:3] for row in found.table.rows), found.table.right), found.left_out)
+        Cut(
+            Table(moments.table.columns[:3], tuple(row[:3] for row in moments.table.rows), moments.table.right),
+            moments.left_out,
+        )
     )
-    if found.table.rows:
+    if moments.table.rows:
         yield "To see them, run `votesync timeline --rounds A..B`, or open the HTML version of this report."
     else:
         yield model.missing.get("votes", "No round was written.")
 
 
-def _cut(found: Cut) -> tuple[str, str]:
-    return table(found.table), text(found.left_out)
+def _cut(cut: Cut) -> tuple[str, str]:
+    return markdown_table(cut.table), escaped(cut.left_out)
 
 
 def _lacks(model: RunReport, *names: str) -> Iterator[str]:
-    return (text(model.missing[name]) for name in names if name in model.missing)
+    return (escaped(model.missing[name]) for name in names if name in model.missing)
 
 
-def _thinned(found: Table) -> Iterator[str]:
+def _thinned(data: Table) -> Iterator[str]:
     """Every k-th row if there are many."""
-    step = max(1, -(-len(found.rows) // ROWS))
-    yield table(Table(found.columns, found.rows[::step], found.right))
+    step = max(1, -(-len(data.rows) // ROWS))
+    yield markdown_table(Table(data.columns, data.rows[::step], data.right))
     if step > 1:
-        yield f"One in {step} of {len(found.rows)} rows; the HTML version of this report has all of them."
+        yield f"One in {step} of {len(data.rows)} rows; the HTML version of this report has all of them."

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any
 
-from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, grid, histogram, spread, spreads, sums
-from votesync_cli.insight.report.clients import Client, Clients, Overtaking
-from votesync_cli.insight.report.happenings import News, Stretch, by_hand, events, stretches
-from votesync_cli.insight.report.moments import Moment, drawn, moments
-from votesync_cli.insight.report.nodes import Votes, votes
-from votesync_cli.insight.report.story import story
+from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, spreads, sums, time_grid
+from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
+from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, stretches
+from votesync_cli.insight.report.moments import Highlight, draw_highlights, find_highlights
+from votesync_cli.insight.report.nodes import VoteStats, votes
+from votesync_cli.insight.report.story import run_story
 from votesync_cli.insight.timeline.diagram import Violation, whole_bands
 from votesync_cli.verify.verdict import Report
 from votesync_cli.votes.events import Leader, Start
@@ -66,19 +66,19 @@ class RunReport:
     policy: str
     busy: tuple[int, int]
     curves: Curves
-    votes: Votes
+    votes: VoteStats
     wait: Spread | None
     classes: list[Bucket]
     quorum: Spread | None
     took: Spread | None
     per_round: Spread | None
-    clients: list[Client] | None
+    clients: list[ClientStats] | None
     evenness: float | None
     order: Overtaking | None
     order_by: str
-    events: list[News]
-    stretches: list[Stretch]
-    moments: list[Moment]
+    events: list[EventRow]
+    stretches: list[FaultSpan]
+    moments: list[Highlight]
     missing: Mapping[str, str]
     notes: tuple[str, ...]
 
@@ -87,7 +87,7 @@ class RunReport:
         """The messages in the file, or else in the vote logs, or else those acknowledged to clients."""
         if self.verdict is not None:
             return self.verdict.blocks
-        written = sum(found.messages for found in self.votes.rounds if found.state == "written")
+        written = sum(round_.messages for round_ in self.votes.rounds if round_.state == "written")
         return written or sum(row.acked for row in self.clients or ())
 
     @property
@@ -118,61 +118,75 @@ def _plain(value: object) -> Any:
     return value
 
 
-def report(material: Material) -> RunReport:
+def build_report(material: Material) -> RunReport:
     """Compose the report."""
-    found = material.recording
-    seen = votes(found)
-    busy = _busy(seen, material.clients) or (found.events[0].t if found.events else 0,) * 2
-    zero, end = _shown(found, busy)
-    chosen = moments(seen.rounds, found, material.broken)
-    people, base = material.clients, found.base
+    recording = material.recording
+    seen = votes(recording)
+    busy = _busy(seen, material.clients) or (recording.events[0].t if recording.events else 0,) * 2
+    zero, end = _shown(recording, busy)
+    highlights = find_highlights(seen.rounds, recording, material.broken)
+    people, base = material.clients, recording.base
     ordered = sorted(people.waits) if people is not None else []
-    found.paused = pauses(material.deeds, base, end)
-    happened = sorted([*events(found.events), *by_hand(material.deeds, base)], key=lambda event: event.t)
-    last = max((event.t for event in found.events if isinstance(event, Start | Leader)), default=0)
-    troubles = stretches(whole_bands(found), found.nodes)
-    broken = [one for one in troubles if one.kind != "down" or one.start <= max(busy[1], last)]  # `votesync down` is no fault
+    recording.paused = pauses(material.deeds, base, end)
+    happened = sorted([*event_rows(recording.events), *by_hand(material.deeds, base)], key=lambda event: event.t)
+    broken = _faults(recording, busy[1])
     deeds = [(deed.at(base), deed) for deed in material.deeds]
     return RunReport(
-        title=material.title, source=material.source, verdict=material.verdict,
-        story=tuple(story(zero, busy, seen, people, broken, deeds, material.verdict)),
-        began=(base + zero) / 1e6 if base is not None else None, policy=_policy(found),
-        busy=(busy[0] - zero, busy[1] - zero), curves=_curves(seen, people, grid(0, end - zero, _parts(seen, people)), zero),
-        wait=spread(ordered), classes=histogram(ordered),
+        title=material.title,
+        source=material.source,
+        verdict=material.verdict,
+        story=tuple(run_story(zero, busy, seen, people, broken, deeds, material.verdict)),
+        began=(base + zero) / 1e6 if base is not None else None,
+        policy=_policy(recording),
+        busy=(busy[0] - zero, busy[1] - zero),
+        curves=_curves(seen, people, time_grid(0, end - zero, _parts(seen, people)), zero),
+        wait=spread(ordered),
+        classes=histogram(ordered),
         quorum=spread(r.quorum_us for r in seen.rounds if r.quorum_us is not None),
         took=spread(r.took for r in seen.rounds if r.state == "written"),
         per_round=spread(r.messages for r in seen.rounds),
         clients=people.rows if people is not None else None,
         evenness=evenness([row.mean for row in people.rows if row.mean is not None]) if people is not None else None,
-        order=material.order, order_by=material.order_by,
+        order=material.order,
+        order_by=material.order_by,
         events=[event._replace(t=event.t - zero) for event in happened],
         stretches=[s._replace(start=s.start - zero, end=s.end - zero) for s in broken],
-        moments=[replace(moment, start=moment.start - zero) for moment in drawn(chosen, found, material.broken)],
-        missing=material.missing, notes=material.notes, votes=_from_zero(seen, zero),
-    )  # fmt: skip
+        moments=[
+            replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, recording, material.broken)
+        ],
+        missing=material.missing,
+        notes=material.notes,
+        votes=_from_zero(seen, zero),
+    )
 
 
-def _policy(found: Recording) -> str:
+def _faults(recording: Recording, busy_until: int) -> list[FaultSpan]:
+    """When something was broken. Nodes that go down after everything else were removed by `votesync down`."""
+    last = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
+    return [span for span in stretches(whole_bands(recording), recording.nodes) if span.kind != "down" or span.start <= last]
+
+
+def _policy(recording: Recording) -> str:
     """The writer policy that the nodes logged, or ""."""
-    return next((event.writer for event in found.events if isinstance(event, Start)), "")
+    return next((event.writer for event in recording.events if isinstance(event, Start)), "")
 
 
-def _busy(seen: Votes, people: Clients | None) -> tuple[int, int] | None:
+def _busy(seen: VoteStats, people: Clients | None) -> tuple[int, int] | None:
     """From the first message that was sent or proposed to the last one that was written or acknowledged."""
-    starts = [found.start for found in seen.rounds[:1]]
-    ends = [max(found.end for found in seen.rounds)] if seen.rounds else []
+    starts = [round_.start for round_ in seen.rounds[:1]]
+    ends = [max(round_.end for round_ in seen.rounds)] if seen.rounds else []
     if people is not None:
         starts += [people.first] if people.first is not None else []
         ends += [max(people.acks)] if people.acks else []
     return (min(starts), max([*starts, *ends])) if starts else None
 
 
-def _shown(found: Recording, busy: tuple[int, int]) -> tuple[int, int]:
+def _shown(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
     """The time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
-    if not found.events:
+    if not recording.events:
         return busy
-    first, last = found.events[0].t, found.events[-1].t
-    notable = [event.t for event in found.events if event.kind in NOTABLE]
+    first, last = recording.events[0].t, recording.events[-1].t
+    notable = [event.t for event in recording.events if event.kind in NOTABLE]
     first, last = min(first, busy[0]), max(busy[1], max(notable, default=last))
     if last - first <= LONGEST * (busy[1] - busy[0]) or busy[0] == busy[1]:
         return first, last
@@ -180,19 +194,19 @@ def _shown(found: Recording, busy: tuple[int, int]) -> tuple[int, int]:
     return min(busy[0], max(first, busy[0] - room)), max(busy[1], min(last, busy[1] + room))
 
 
-def _parts(seen: Votes, people: Clients | None) -> int:
+def _parts(seen: VoteStats, people: Clients | None) -> int:
     """The resolution of the curves. With less than about three rounds per part they would look like combs."""
     ended = len(seen.rounds) or (len(people.acks) if people is not None else 0)
     return max(10, min(PARTS, ended // 3))
 
 
-def _curves(seen: Votes, people: Clients | None, cut: Grid, zero: int) -> Curves:
+def _curves(seen: VoteStats, people: Clients | None, cut: Grid, zero: int) -> Curves:
     out = Curves(cut)
-    done = [found for found in seen.rounds if found.state in ("written", "decided")]
+    done = [round_ for round_ in seen.rounds if round_.state in ("written", "decided")]
     if done:
         out.rate_of = "written, according to the vote logs"
-        many = sums(cut, ((found.end - zero, found.messages) for found in done))
-        out.took = spreads(cut, ((found.end - zero, found.took) for found in done))
+        many = sums(cut, ((round_.end - zero, round_.messages) for round_ in done))
+        out.took = spreads(cut, ((round_.end - zero, round_.took) for round_ in done))
     elif people is not None and people.acks:
         out.rate_of = "acknowledged, according to the clients' histories"
         many = sums(cut, ((ack - zero, 1) for ack in people.acks))
@@ -204,8 +218,9 @@ def _curves(seen: Votes, people: Clients | None, cut: Grid, zero: int) -> Curves
     return out
 
 
-def _from_zero(seen: Votes, zero: int) -> Votes:
+def _from_zero(seen: VoteStats, zero: int) -> VoteStats:
     return replace(
-        seen, rounds=[r._replace(start=r.start - zero, end=r.end - zero) for r in seen.rounds],
+        seen,
+        rounds=[r._replace(start=r.start - zero, end=r.end - zero) for r in seen.rounds],
         reigns=[r._replace(start=r.start - zero, end=r.end - zero) for r in seen.reigns],
-    )  # fmt: skip
+    )

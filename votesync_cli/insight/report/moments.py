@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from votesync_cli.insight.report.nodes import Round
-from votesync_cli.insight.timeline.diagram import Choice, Mark, Timeline, Violation, timeline
+from votesync_cli.insight.report.nodes import RoundStats
+from votesync_cli.insight.timeline.diagram import DiagramScope, Mark, Timeline, Violation, draw_timeline
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timing import replaced, spell_of
 from votesync_cli.votes.events import Election, Event, Leader
@@ -37,7 +37,7 @@ class Reason(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class Highlight:
     """The rounds `first` to `last` (None: the end of the run), and why they are interesting.
 
     `undrawn` says why there is no `svg`.
@@ -63,10 +63,10 @@ class Moment:
         return f"round {self.first}" if self.first == self.last else f"rounds {self.first} to {self.last}"
 
 
-def moments(rounds: Sequence[Round], recorded: Recording, broken: Iterable[Violation]) -> list[Moment]:
+def find_highlights(rounds: Sequence[RoundStats], recorded: Recording, broken: Iterable[Violation]) -> list[Highlight]:
     """Find the moments, in the order of time."""
     ordered = sorted(rounds, key=attrgetter("start"))
-    place = {found.round: number for number, found in enumerate(ordered)}
+    place = {round_.round: number for number, round_ in enumerate(ordered)}
     wanted = [*_elections(ordered, recorded.events)]
     wanted += [(place[of], place[of], reason) for of, reason in _reasons(ordered, recorded.traces, broken) if of in place]
     joined: list[tuple[int, int, list[Reason]]] = []
@@ -79,24 +79,24 @@ def moments(rounds: Sequence[Round], recorded: Recording, broken: Iterable[Viola
     return [_moment(ordered, a, b, reasons) for a, b, reasons in joined]
 
 
-def _moment(rounds: Sequence[Round], a: int, b: int, reasons: Iterable[Reason]) -> Moment:
+def _moment(rounds: Sequence[RoundStats], a: int, b: int, reasons: Iterable[Reason]) -> Highlight:
     unique = sorted(dict.fromkeys(reasons), key=lambda reason: KINDS.index(reason.kind))
-    numbers = [found.round for found in rounds[a : b + 1]]
-    return Moment(min(numbers), max(numbers) if b < len(rounds) else None, tuple(unique), rounds[a].start)
+    numbers = [round_.round for round_ in rounds[a : b + 1]]
+    return Highlight(min(numbers), max(numbers) if b < len(rounds) else None, tuple(unique), rounds[a].start)
 
 
 def _reasons(
-    rounds: Sequence[Round], traces: Mapping[int, RoundTrace], broken: Iterable[Violation]
+    rounds: Sequence[RoundStats], traces: Mapping[int, RoundTrace], broken: Iterable[Violation]
 ) -> Iterator[tuple[int, Reason]]:
     for violation in broken:
         if violation.round is not None:
             yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
     for index, trace in traces.items():
         yield from ((index, reason) for reason in _failures(trace))
-    slow = sorted((found for found in rounds if found.state in ("written", "decided")), key=lambda found: -found.took)
-    for rank, found in enumerate(slow[:SLOWEST] if len(slow) > 1 else slow):
+    slow = sorted((round_ for round_ in rounds if round_.state in ("written", "decided")), key=lambda round_: -round_.took)
+    for rank, round_ in enumerate(slow[:SLOWEST] if len(slow) > 1 else slow):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
-        yield found.round, Reason("slow", f"{which}: {duration(found.took)} from proposal to end")
+        yield round_.round, Reason("slow", f"{which}: {duration(round_.took)} from proposal to end")
 
 
 def _failures(trace: RoundTrace) -> Iterator[Reason]:
@@ -110,12 +110,12 @@ def _failures(trace: RoundTrace) -> Iterator[Reason]:
         yield Reason("replaced", f"what node {proposal.leader} proposed in term {proposal.term} was not decided")
 
 
-def _elections(rounds: Sequence[Round], found: Iterable[Event]) -> Iterator[tuple[int, int, Reason]]:
+def _elections(rounds: Sequence[RoundStats], logged: Iterable[Event]) -> Iterator[tuple[int, int, Reason]]:
     """Each election except the first, with the indices of the rounds before and after it."""
     starts = [one.start for one in rounds]
     stood: dict[int, int] = {}  # term -> when somebody first stood for it
     first = True
-    for event in found:
+    for event in logged:
         if isinstance(event, Election) and not event.pre:
             stood.setdefault(event.term, event.t)
         if not isinstance(event, Leader) or not rounds:
@@ -132,10 +132,10 @@ def _elections(rounds: Sequence[Round], found: Iterable[Event]) -> Iterator[tupl
 # --- pictures ---
 
 
-def drawn(found: Sequence[Moment], recorded: Recording, broken: Iterable[Violation]) -> list[Moment]:
+def draw_highlights(highlights: Sequence[Highlight], recorded: Recording, broken: Iterable[Violation]) -> list[Highlight]:
     """Draw the most interesting ones."""
-    out, room = dict(zip(found, found, strict=True)), PICTURES
-    for place, moment in enumerate(sorted(found, key=lambda moment: (moment.rank, moment.start))):
+    out, room = dict(zip(highlights, highlights, strict=True)), PICTURES
+    for place, moment in enumerate(sorted(highlights, key=lambda moment: (moment.rank, moment.start))):
         if place >= DRAWN:
             out[moment] = replace(moment, undrawn=f"only the {DRAWN} most interesting moments are drawn")
             continue
@@ -150,9 +150,9 @@ def drawn(found: Sequence[Moment], recorded: Recording, broken: Iterable[Violati
     return list(out.values())
 
 
-def _window(moment: Moment, recorded: Recording, broken: Iterable[Violation]) -> Timeline:
+def _window(moment: Highlight, recorded: Recording, broken: Iterable[Violation]) -> Timeline:
     """The diagram of a moment."""
-    picture = timeline(recorded, Choice(moment.first, moment.last))
+    picture = draw_timeline(recorded, DiagramScope(moment.first, moment.last))
     spells = {spell.round: spell for spell in picture.rounds}
     for violation in broken:
         if violation.round in spells:
@@ -161,7 +161,7 @@ def _window(moment: Moment, recorded: Recording, broken: Iterable[Violation]) ->
     return picture
 
 
-def canvas(found: Recording) -> Timeline:
+def canvas(recording: Recording) -> Timeline:
     """An empty diagram of the run, in which `timeline.verdict.mark` locates violations."""
-    spells = [spell for trace in found.traces.values() if (spell := spell_of(trace)) is not None]
-    return Timeline(rounds=spells, marks=[Mark(event.t, 0, "end", 0, None, "") for event in found.events[-1:]])
+    spells = [spell for trace in recording.traces.values() if (spell := spell_of(trace)) is not None]
+    return Timeline(rounds=spells, marks=[Mark(event.t, 0, "end", 0, None, "") for event in recording.events[-1:]])

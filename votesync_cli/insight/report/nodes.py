@@ -15,7 +15,7 @@ from votesync_cli.votes.rounds import RoundView
 DIED = "the connection was lost"
 
 
-class Round(NamedTuple):
+class RoundStats(NamedTuple):
     """One round, from its proposal until it was written, or else decided."""
 
     round: int
@@ -48,7 +48,7 @@ class Reign(NamedTuple):
 
 
 @dataclass(slots=True)
-class Node:
+class NodeStats:
     """One node's part in the run. `no` counts votes by reason; `held` and `led` are in microseconds."""
 
     node: int
@@ -66,11 +66,11 @@ class Node:
 
 
 @dataclass(slots=True)
-class Votes:
+class VoteStats:
     """The statistics. `rounds` lacks those whose time is unknown, which `states` counts too."""
 
-    rounds: list[Round] = field(default_factory=list)
-    nodes: list[Node] = field(default_factory=list)
+    rounds: list[RoundStats] = field(default_factory=list)
+    nodes: list[NodeStats] = field(default_factory=list)
     reigns: list[Reign] = field(default_factory=list)
     states: Counter[str] = field(default_factory=Counter)
     elections: int = 0
@@ -80,30 +80,30 @@ class Votes:
     leaderless: int = 0  # microseconds without a leader
 
 
-def votes(found: Recording) -> Votes:
+def votes(recording: Recording) -> VoteStats:
     """Compute them."""
-    out = Votes(nodes=[Node(node) for node in found.nodes])
+    out = VoteStats(nodes=[NodeStats(node) for node in recording.nodes])
     own = {row.node: row for row in out.nodes}
-    for view in found.rounds:
+    for view in recording.rounds:
         _count(view, own)
         out.states[view.state] += 1
-        spell = spell_of(found.traces[view.round]) if view.state != "replaced" else None
+        spell = spell_of(recording.traces[view.round]) if view.state != "replaced" else None
         if spell is not None:
             row = view.round, spell.start, spell.end, view.state, view.term, view.leader, view.count or 0, view.size or 0
-            refusals = sum(not vote.ok for vote in found.traces[view.round].votes)
-            out.rounds.append(Round(*row, view.quorum_us, view.attempts, view.stalls, refusals))
-    for trace in found.traces.values():
+            refusals = sum(not vote.ok for vote in recording.traces[view.round].votes)
+            out.rounds.append(RoundStats(*row, view.quorum_us, view.attempts, view.stalls, refusals))
+    for trace in recording.traces.values():
         for held in holds(trace):
             if held.writer in own:
                 own[held.writer].held += held.end - held.start
         out.stalls += len(trace.timeouts)
     out.rounds.sort(key=lambda one: (one.start, one.round))
-    out.reigns = list(reigns(found.events))
-    _lead(out, own, found.events)
+    out.reigns = list(find_reigns(recording.events))
+    _lead(out, own, recording.events)
     return out
 
 
-def _count(view: RoundView, own: Mapping[int, Node]) -> None:
+def _count(view: RoundView, own: Mapping[int, NodeStats]) -> None:
     for node, vote in view.votes.items():
         row = own.get(node)
         if row is None:
@@ -120,29 +120,29 @@ def _count(view: RoundView, own: Mapping[int, Node]) -> None:
             own[turn.writer].written += turn.end - turn.start
 
 
-def _lead(out: Votes, own: Mapping[int, Node], found: Sequence[Event]) -> None:
+def _lead(out: VoteStats, own: Mapping[int, NodeStats], logged: Sequence[Event]) -> None:
     for reign in out.reigns:
         own[reign.node].led += reign.end - reign.start
         own[reign.node].terms += 1
-    for event in found:
+    for event in logged:
         own[event.node].starts += isinstance(event, Start)
         own[event.node].stood += isinstance(event, Election) and not event.pre
         out.terms = max(out.terms, event.term)
     out.elections = len(out.reigns)
     if out.reigns:
-        out.span = found[-1].t - out.reigns[0].start
+        out.span = logged[-1].t - out.reigns[0].start
         over = out.reigns[0].start
         for reign in out.reigns:
             out.leaderless += max(0, reign.start - over)
             over = max(over, reign.end)
-        out.leaderless += max(0, found[-1].t - over)
+        out.leaderless += max(0, logged[-1].t - over)
 
 
-def reigns(found: Sequence[Event]) -> Iterator[Reign]:
+def find_reigns(logged: Sequence[Event]) -> Iterator[Reign]:
     """Who led when. A reign ends when the leader steps down, stops, is lost by another node, or is succeeded."""
     leads: Leader | None = None
     last = lost = 0  # the last event of the leader, and when it was first lost since
-    for event in found:
+    for event in logged:
         why = _end_of(leads, event) if leads is not None else ""
         if leads is not None and why:
             gone = why == DIED or (lost > 0 and isinstance(event, Leader))
@@ -155,7 +155,7 @@ def reigns(found: Sequence[Event]) -> Iterator[Reign]:
         elif leads is not None and isinstance(event, PeerDown) and event.peer == leads.node:
             lost = lost or event.t
     if leads is not None:
-        yield Reign(leads.node, leads.term, leads.t, lost or found[-1].t, DIED if lost else "the run ended")
+        yield Reign(leads.node, leads.term, leads.t, lost or logged[-1].t, DIED if lost else "the run ended")
 
 
 def _end_of(reign: Leader, event: Event) -> str:

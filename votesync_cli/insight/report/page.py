@@ -14,7 +14,7 @@ from votesync_cli.insight.report.plots import Plot
 from votesync_cli.insight.timeline.svg import STYLE
 
 
-def html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
+def report_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
     """Render the page. `template` is a Jinja template, `style` a style sheet."""
     import jinja2  # slow to import
     from markupsafe import Markup

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar
 
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.insight.report.chart import DOT, LEFT, STAR, STROKE, TRIANGLE, Chart, Scale, durations, linear, rows
-from votesync_cli.insight.report.happenings import Stretch
+from votesync_cli.insight.report.happenings import FaultSpan
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.nodes import Reign
 from votesync_cli.insight.report.tables import at
@@ -24,7 +24,7 @@ HIGH = 150  # pixels of the axes, unless they have rows
 MOST_ROWS = 40
 MOST_TOLD = 12  # items in a description
 SINCE, WAITED = "seconds since the start", "from the first attempt to the acknowledgement"
-Spell = TypeVar("Spell", Stretch, Reign)
+Spell = TypeVar("Spell", FaultSpan, Reign)
 
 
 class Plot(NamedTuple):
@@ -36,7 +36,7 @@ class Plot(NamedTuple):
     narrow: str
 
 
-def plots(model: RunReport) -> dict[str, Plot]:
+def report_plots(model: RunReport) -> dict[str, Plot]:
     """Draw all plots that have data."""
     return {
         name: Plot(title, alt, *(draw(model, width).svg(title, alt) for width in (WIDE, NARROW)))
@@ -48,23 +48,25 @@ def _wanted(model: RunReport) -> Iterator[tuple[str, str, str, Callable[[RunRepo
     """The name, title and description of each plot, and the function that draws it with a width."""
     curves, votes = model.curves, model.votes
     if curves.rate:
-        yield "rate", "Messages per second", _rate_told(model), _rate
-    for name, title, what, found in (
+        yield "rate", "Messages per second", _rate_text(model), _rate
+    for name, title, what, series in (
         ("wait", "Client latency", "client latency", curves.waits),
         ("took", "Rounds, from proposal to written", "duration of rounds", curves.took),
     ):
-        if known := [one for one in found if one is not None]:
-            low, high = duration(min(one.p50 for one in known)), duration(max(one.p99 for one in known))
+        if spreads := [one for one in series if one is not None]:
+            low, high = duration(min(one.p50 for one in spreads)), duration(max(one.p99 for one in spreads))
             alt = f"The {what} over time: the lowest median is {low}, the highest 99th percentile {high}."
-            yield name, title, alt, partial(_quantiles, found=found)
+            yield name, title, alt, partial(_quantiles, series=series)
     those = f" (nodes 0 to {votes.nodes[MOST_ROWS - 1].node})" if len(votes.nodes) > MOST_ROWS else ""
     if votes.nodes and (votes.reigns or model.stretches):
-        yield "lanes", f"Leaders and faults{those}", _trouble_told(model), _lanes
+        yield "lanes", f"Leaders and faults{those}", _trouble_text(model), _lanes
     if model.classes:
-        yield "classes", "Distribution of client latency", _classes_told(model), _classes
+        yield "classes", "Distribution of client latency", _classes_text(model), _classes
     if votes.nodes and votes.rounds:
-        told = [f"node {n.node}: {n.yes} yes, {n.late} late, {sum(n.no.values())} no, {n.silent} silent" for n in votes.nodes]
-        yield "votes", f"Votes of each node{those}", "; ".join(told[:MOST_TOLD]) + ".", _votes
+        tallies = [
+            f"node {n.node}: {n.yes} yes, {n.late} late, {sum(n.no.values())} no, {n.silent} silent" for n in votes.nodes
+        ]
+        yield "votes", f"Votes of each node{those}", "; ".join(tallies[:MOST_TOLD]) + ".", _votes
     if waits := _waits(model):
         those = f" (the {MOST_ROWS} that waited longest)" if len(waits) > MOST_ROWS else ""
         ends = min(waits, key=lambda one: one[1].p99), max(waits, key=lambda one: one[1].p99)
@@ -79,28 +81,28 @@ def _waits(model: RunReport) -> list[tuple[str, Spread]]:
 # --- in words ---
 
 
-def _rate_told(model: RunReport) -> str:
+def _rate_text(model: RunReport) -> str:
     peak = max(model.curves.rate)
     when = at(model.curves.cut.begin(model.curves.rate.index(peak)))
     mean = f"{model.rate:,.0f} per second on average, " if model.rate else ""
-    return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_of}. {_trouble_told(model)}"
+    return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_of}. {_trouble_text(model)}"
 
 
-def _trouble_told(model: RunReport) -> str:
+def _trouble_text(model: RunReport) -> str:
     """Elections and faults in words."""
     elected = [f"node {reign.node} for term {reign.term} at {at(reign.start)}" for reign in model.votes.reigns]
     many = len(model.votes.nodes)
-    broken = [f"{found.text(many)} from {at(found.start)} to {at(found.end)}" for found in model.stretches]
+    broken = [f"{stretch.text(many)} from {at(stretch.start)} to {at(stretch.end)}" for stretch in model.stretches]
     led = f"Elected: {_some(elected)}." if elected else "No leader was elected."
     return f"{led} Faults: {_some(broken)}." if broken else f"{led} No faults, and no node was down."
 
 
-def _some(told: Sequence[str]) -> str:
-    more = f", and {len(told) - MOST_TOLD} more" if len(told) > MOST_TOLD else ""
-    return "; ".join(told[:MOST_TOLD]) + more
+def _some(phrases: Sequence[str]) -> str:
+    more = f", and {len(phrases) - MOST_TOLD} more" if len(phrases) > MOST_TOLD else ""
+    return "; ".join(phrases[:MOST_TOLD]) + more
 
 
-def _classes_told(model: RunReport) -> str:
+def _classes_text(model: RunReport) -> str:
     most, wait = max(model.classes, key=lambda bucket: bucket.many), model.wait
     tail = f" 50% wait at most {duration(wait.p50)}, 99% at most {duration(wait.p99)}." if wait is not None else ""
     return f"Most messages wait {duration(most.least)} to {duration(most.below)}.{tail}"
@@ -114,24 +116,24 @@ def _time(model: RunReport, width: int) -> Scale:
     return linear(cut.begin(cut.parts), width // 80, 1_000_000)
 
 
-def _visible(model: RunReport, found: Iterable[Spell]) -> list[Spell]:
+def _visible(model: RunReport, spells: Iterable[Spell]) -> list[Spell]:
     """Those that lie on the time axis, at least in part."""
     cut = model.curves.cut
-    return [one for one in found if one.end >= cut.start and one.start <= cut.begin(cut.parts)]
+    return [one for one in spells if one.end >= cut.start and one.start <= cut.begin(cut.parts)]
 
 
-def _look(found: Stretch) -> str:
-    return "down" if found.kind in STATES else "fault"
+def _look(stretch: FaultSpan) -> str:
+    return "down" if stretch.kind in STATES else "fault"
 
 
 def _over_time(model: RunReport, width: int, y: Scale, *, legend: int = 0) -> Chart:
     """A time axis with shaded faults and marked elections, and perhaps with room for a legend."""
     chart = Chart(width, HIGH, _time(model, width), y, SINCE, above=2 + legend)
     notes: list[tuple[float, str, str]] = []
-    for found in _visible(model, model.stretches):
-        text = found.text(len(model.votes.nodes))
-        chart.bar(_look(found), found.start, found.end, text)
-        notes.append((found.start, text if width == WIDE else found.kind, _look(found)))
+    for stretch in _visible(model, model.stretches):
+        text = stretch.text(len(model.votes.nodes))
+        chart.bar(_look(stretch), stretch.start, stretch.end, text)
+        notes.append((stretch.start, text if width == WIDE else stretch.kind, _look(stretch)))
     elected = [reign for reign in _visible(model, model.votes.reigns) if reign.start >= 0]
     for reign in elected:
         chart.rule("elected", reign.start)
@@ -159,15 +161,15 @@ def _rate(model: RunReport, width: int) -> Chart:
     return chart
 
 
-def _quantiles(model: RunReport, width: int, found: Sequence[Spread | None]) -> Chart:
+def _quantiles(model: RunReport, width: int, series: Sequence[Spread | None]) -> Chart:
     """The median and the 99th percentile, with gaps where there is no data."""
     cut = model.curves.cut
-    chart = _over_time(model, width, durations((us for one in found if one for us in (one.p50, one.p99)), 8), legend=1)
+    chart = _over_time(model, width, durations((us for one in series if one for us in (one.p50, one.p99)), 8), legend=1)
     for name, mark in (("p50", DOT), ("p99", TRIANGLE)):
         middles = (cut.begin(part) + cut.width / 2 for part in range(cut.parts))
-        chart.line(name, [one and (x, getattr(one, name)) for x, one in zip(middles, found, strict=True)], mark)
+        chart.line(name, [one and (x, getattr(one, name)) for x, one in zip(middles, series, strict=True)], mark)
     chart.legend(("p50", "p50", DOT), ("p99", "p99", TRIANGLE))
-    _read(model, chart, (f"p50 {duration(one.p50)}, p99 {duration(one.p99)}" if one else "" for one in found))
+    _read(model, chart, (f"p50 {duration(one.p50)}, p99 {duration(one.p99)}" if one else "" for one in series))
     return chart
 
 
@@ -182,10 +184,10 @@ def by_row(names: Sequence[str], width: int, x: Scale, about: str, left: int = L
 def _lanes(model: RunReport, width: int) -> Chart:
     lane = {node.node: place for place, node in enumerate(model.votes.nodes[:MOST_ROWS])}
     chart = by_row([f"node {node}" for node in lane], width, _time(model, width), SINCE)
-    for found in _visible(model, model.stretches):
-        for node in found.nodes:
+    for stretch in _visible(model, model.stretches):
+        for node in stretch.nodes:
             if node in lane:
-                chart.bar(_look(found), found.start, found.end, found.text(len(model.votes.nodes)), lane[node], 0.8)
+                chart.bar(_look(stretch), stretch.start, stretch.end, stretch.text(len(model.votes.nodes)), lane[node], 0.8)
     reigns = [reign for reign in _visible(model, model.votes.reigns) if reign.node in lane]
     for reign in reigns:
         chart.bar("leads", reign.start, reign.end, f"node {reign.node} leads term {reign.term}", lane[reign.node], 0.4)
@@ -195,16 +197,16 @@ def _lanes(model: RunReport, width: int) -> Chart:
 
 
 def _classes(model: RunReport, width: int) -> Chart:
-    found, wait = model.classes, model.wait
-    edges = [found[0].least, *(bucket.below for bucket in found)]
-    many = [bucket.many for bucket in found]
+    buckets, wait = model.classes, model.wait
+    edges = [buckets[0].least, *(bucket.below for bucket in buckets)]
+    many = [bucket.many for bucket in buckets]
     chart = Chart(width, HIGH, durations(edges, width // 50), linear(max(many) * 1.08, 5), WAITED, above=2)
     chart.steps("rate", edges, many)
     marked = [(wait.p50, "p50"), (wait.p99, "p99")] if wait is not None else []
     for us, name in marked:
         chart.rule(name, us)
     chart.notes((us, f"{name} {duration(us)}", name) for us, name in marked)
-    for bucket in found:
+    for bucket in buckets:
         tip = f"{duration(bucket.least)} – {duration(bucket.below)}: {some(bucket.many, 'message')}"
         chart.bar("value", bucket.least, bucket.below, tip)
     return chart
@@ -225,8 +227,8 @@ def _votes(model: RunReport, width: int) -> Chart:
 
 
 def _clients(model: RunReport, width: int) -> Chart:
-    found = _waits(model)
-    shown = sorted(found, key=lambda one: -one[1].p99)[:MOST_ROWS] if len(found) > MOST_ROWS else found
+    sessions = _waits(model)
+    shown = sorted(sessions, key=lambda one: -one[1].p99)[:MOST_ROWS] if len(sessions) > MOST_ROWS else sessions
     return waits([(_name(session), wait) for session, wait in shown], width)
 
 

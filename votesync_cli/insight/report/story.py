@@ -7,8 +7,8 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from votesync_cli.insight.report.clients import Clients
-from votesync_cli.insight.report.happenings import Stretch
-from votesync_cli.insight.report.nodes import Votes
+from votesync_cli.insight.report.happenings import FaultSpan
+from votesync_cli.insight.report.nodes import VoteStats
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
@@ -19,11 +19,17 @@ MOST = 5  # troubles that are told one by one
 SAME = 2_000_000  # microseconds after a deed in which others notice it
 DONE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "pause": "paused"}
 BENT = {
-    "cut": "the links of {} were cut", "delay": "the links of {} were slow", "rate": "the links of {} were narrow",
-    "drop": "the links of {} lost messages", "dup": "the links of {} doubled messages",
-    "reorder": "the links of {} mixed up messages", "skew": "the clock of {} was set wrong",
-    "fsync": "the disk of {} was slow", "eio": "the disk of {} failed", "move": "{} turned clients away",
-}  # fmt: skip
+    "cut": "the links of {} were cut",
+    "delay": "the links of {} were slow",
+    "rate": "the links of {} were narrow",
+    "drop": "the links of {} lost messages",
+    "dup": "the links of {} doubled messages",
+    "reorder": "the links of {} mixed up messages",
+    "skew": "the clock of {} was set wrong",
+    "fsync": "the disk of {} was slow",
+    "eio": "the disk of {} failed",
+    "move": "{} turned clients away",
+}
 
 
 class Trouble(NamedTuple):
@@ -34,12 +40,12 @@ class Trouble(NamedTuple):
     nodes: tuple[int, ...]
 
 
-def story(
+def run_story(
     zero: int,
     busy: tuple[int, int],
-    seen: Votes,
+    seen: VoteStats,
     people: Clients | None,
-    broken: Iterable[Stretch],
+    broken: Iterable[FaultSpan],
     deeds: Sequence[tuple[int, Deed]],
     verdict: Report | None,
 ) -> Iterator[str]:
@@ -47,26 +53,26 @@ def story(
     yield from _begin(busy, seen, people)
     troubles = sorted(_troubles(broken, deeds))
     successors = {after.start: (before, after) for before, after in pairwise(seen.reigns)}
-    told = []
+    sentences = []
     for trouble in troubles:
         text = f"{trouble.text} at {_seconds(trouble.start - zero)} s"
         ended = [start for start, (before, _) in successors.items() if start >= trouble.start and before.node in trouble.nodes]
         if ended:
             _, leader = successors.pop(ended[0])
             text += f", and node {leader.node} led {_seconds(ended[0] - trouble.start)} s later"
-        told.append((trouble.start, text))
+        sentences.append((trouble.start, text))
     for start, (_, leader) in successors.items():
-        told.append((start, f"node {leader.node} took the lead at {_seconds(start - zero)} s"))
-    for _, text in sorted(told)[:MOST]:
+        sentences.append((start, f"node {leader.node} took the lead at {_seconds(start - zero)} s"))
+    for _, text in sorted(sentences)[:MOST]:
         yield f"{text[0].upper()}{text[1:]}."
-    if len(told) > MOST:
-        yield f"{len(told) - MOST:,} more such events followed."
-    elif not told and seen.reigns:
+    if len(sentences) > MOST:
+        yield f"{len(sentences) - MOST:,} more such events followed."
+    elif not sentences and seen.reigns:
         yield f"Node {seen.reigns[0].node} led all the time."
     yield from _end(verdict)
 
 
-def _begin(busy: tuple[int, int], seen: Votes, people: Clients | None) -> Iterator[str]:
+def _begin(busy: tuple[int, int], seen: VoteStats, people: Clients | None) -> Iterator[str]:
     """Who sent how much, and for how long."""
     if people is not None and people.rows:
         sent = plural(sum(row.sent for row in people.rows), "message")
@@ -74,9 +80,9 @@ def _begin(busy: tuple[int, int], seen: Votes, people: Clients | None) -> Iterat
         yield f"{plural(len(people.rows), 'client')} sent {sent}{to} in {_seconds(busy[1] - busy[0])} s."
 
 
-def _troubles(stretches: Iterable[Stretch], deeds: Sequence[tuple[int, Deed]]) -> Iterator[Trouble]:
+def _troubles(stretches: Iterable[FaultSpan], deeds: Sequence[tuple[int, Deed]]) -> Iterator[Trouble]:
     """What people did to nodes, and what the logs show beyond that."""
-    known = [(t, deed.node) for t, deed in deeds if deed.verb in DONE]
+    manual = [(t, deed.node) for t, deed in deeds if deed.verb in DONE]
     for t, deed in deeds:
         if deed.verb in DONE and deed.node is not None:
             yield Trouble(t, f"node {deed.node} was {DONE[deed.verb]}", (deed.node,))
@@ -84,7 +90,7 @@ def _troubles(stretches: Iterable[Stretch], deeds: Sequence[tuple[int, Deed]]) -
         if one.kind not in STATES:
             yield Trouble(one.start, BENT.get(one.kind, f"{one.kind} of {{}}").format(nodes_text(one.nodes)), one.nodes)
             continue
-        rest = tuple(node for node in one.nodes if not any(node == of and abs(one.start - t) < SAME for t, of in known))
+        rest = tuple(node for node in one.nodes if not any(node == of and abs(one.start - t) < SAME for t, of in manual))
         if rest:
             yield Trouble(one.start, f"{nodes_text(rest)} {'was' if len(rest) == 1 else 'were'} {one.kind}", rest)
 

@@ -12,7 +12,7 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from votesync_cli.insight.numbers import Spread
-from votesync_cli.insight.report.clients import Client, Overtaken
+from votesync_cli.insight.report.clients import ClientStats, Overtaken
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import Table, plural
@@ -121,21 +121,24 @@ def _trouble(model: RunReport) -> Iterator[Fact]:
     yield Fact("without a leader", duration(votes.leaderless), without)
     yield Fact("stalled turns", f"{votes.stalls:,}", "permissions revoked and granted again")
     yield Fact("rejections", f"{sum(sum(node.no.values()) for node in votes.nodes):,}", "votes against a proposal")
-    faults = [found for found in model.stretches if found.kind not in STATES]
-    kinds = [f"{sum(found.kind == kind for found in faults)} {kind}" for kind in dict.fromkeys(found.kind for found in faults)]
+    faults = [stretch for stretch in model.stretches if stretch.kind not in STATES]
+    kinds = [
+        f"{sum(stretch.kind == kind for stretch in faults)} {kind}"
+        for kind in dict.fromkeys(stretch.kind for stretch in faults)
+    ]
     yield Fact("faults", f"{len(faults):,}", ", ".join(kinds))
     for state, note in (
         ("down", "a node that logged nothing until its next start, or the end"),
         ("paused", "a node, manually"),
     ):
-        many = sum(found.kind == state for found in model.stretches)
+        many = sum(stretch.kind == state for stretch in model.stretches)
         yield Fact(f"times {state}", f"{many:,}" if many or state == "down" else "", note)
 
 
-def _latency(name: str, found: Spread | None, what: str) -> Iterator[Fact]:
-    if found is not None:
-        tail = f"p99 {duration(found.p99)}, max {duration(found.most)}"
-        yield Fact(name, duration(found.p50), f"median; {tail}; {what}")
+def _latency(name: str, spread: Spread | None, what: str) -> Iterator[Fact]:
+    if spread is not None:
+        tail = f"p99 {duration(spread.p99)}, max {duration(spread.most)}"
+        yield Fact(name, duration(spread.p50), f"median; {tail}; {what}")
 
 
 # --- tables ---
@@ -143,9 +146,9 @@ def _latency(name: str, found: Spread | None, what: str) -> Iterator[Fact]:
 
 def _table(rows: Iterable[Mapping[str, str]], *words: str) -> Table:
     """Make a table without empty columns. All columns but `words` are aligned to the right."""
-    found = list(rows)
-    columns = tuple(name for name in (found[0] if found else ()) if any(row[name] for row in found))
-    return Table(columns, tuple(tuple(row[name] for name in columns) for row in found), frozenset(columns) - {*words})
+    records = list(rows)
+    columns = tuple(name for name in (records[0] if records else ()) if any(row[name] for row in records))
+    return Table(columns, tuple(tuple(row[name] for name in columns) for row in records), frozenset(columns) - {*words})
 
 
 def _cut(table: Table, most: int) -> Cut:
@@ -169,8 +172,8 @@ def over_time(model: RunReport) -> Table:
     return _table(rows)
 
 
-def _two(name: str, found: Spread | None) -> dict[str, str]:
-    half, most = (duration(found.p50), duration(found.p99)) if found is not None else ("", "")
+def _two(name: str, spread: Spread | None) -> dict[str, str]:
+    half, most = (duration(spread.p50), duration(spread.p99)) if spread is not None else ("", "")
     return {f"{name} p50": half, f"{name} p99": most}
 
 
@@ -186,11 +189,13 @@ def classes(model: RunReport) -> Table:
     upto = accumulate(bucket.many for bucket in model.classes)
     return _table(
         {
-            "wait": f"{duration(bucket.least)} – {duration(bucket.below)}", "messages": f"{bucket.many:,}",
-            "share": f"{bucket.many / whole:.1%}", "cumulative": f"{so_far / whole:.1%}",
+            "wait": f"{duration(bucket.least)} – {duration(bucket.below)}",
+            "messages": f"{bucket.many:,}",
+            "share": f"{bucket.many / whole:.1%}",
+            "cumulative": f"{so_far / whole:.1%}",
         }
         for bucket, so_far in zip(model.classes, upto, strict=True)
-    )  # fmt: skip
+    )
 
 
 def nodes(model: RunReport) -> Table:
@@ -199,23 +204,35 @@ def nodes(model: RunReport) -> Table:
     turns = max(1, sum(node.turns for node in model.votes.nodes))
     return _table(
         {
-            "node": str(node.node), "yes": f"{node.yes:,}", "late": f"{node.late:,}",
-            "no": ", ".join(f"{many:,} {why}" for why, many in sorted(node.no.items())) or "0", "silent": f"{node.silent:,}",
-            "turns": f"{node.turns:,}", "of all turns": f"{node.turns / turns:.1%}", "held": duration(node.held),
-            "led": duration(node.led or None), "of the time": f"{node.led / span:.0%}" if node.led else "-",
-            "terms led": f"{node.terms:,}", "starts": f"{node.starts:,}",
+            "node": str(node.node),
+            "yes": f"{node.yes:,}",
+            "late": f"{node.late:,}",
+            "no": ", ".join(f"{many:,} {why}" for why, many in sorted(node.no.items())) or "0",
+            "silent": f"{node.silent:,}",
+            "turns": f"{node.turns:,}",
+            "of all turns": f"{node.turns / turns:.1%}",
+            "held": duration(node.held),
+            "led": duration(node.led or None),
+            "of the time": f"{node.led / span:.0%}" if node.led else "-",
+            "terms led": f"{node.terms:,}",
+            "starts": f"{node.starts:,}",
         }
         for node in model.votes.nodes
-    )  # fmt: skip
+    )
 
 
 def reigns(model: RunReport) -> Cut:
     """One row per reign."""
     rows = (
-        {"elected": at(reign.start), "term": f"{reign.term}", "leader": f"node {reign.node}",
-         "for": duration(reign.end - reign.start), "then": reign.why}
+        {
+            "elected": at(reign.start),
+            "term": f"{reign.term}",
+            "leader": f"node {reign.node}",
+            "for": duration(reign.end - reign.start),
+            "then": reign.why,
+        }
         for reign in model.votes.reigns
-    )  # fmt: skip
+    )
     return _cut(_table(rows, "leader", "then"), REIGNS)
 
 
@@ -228,10 +245,14 @@ def events(model: RunReport) -> Cut:
 def moments(model: RunReport) -> Cut:
     """One row per moment."""
     rows = (
-        {"at": at(moment.start), "rounds": moment.name, "why": "; ".join(reason.text for reason in moment.reasons),
-         "picture": moment.undrawn or "drawn"}
+        {
+            "at": at(moment.start),
+            "rounds": moment.name,
+            "why": "; ".join(reason.text for reason in moment.reasons),
+            "picture": moment.undrawn or "drawn",
+        }
         for moment in model.moments
-    )  # fmt: skip
+    )
     return _cut(_table(rows, "rounds", "why", "picture"), MOMENTS)
 
 
@@ -241,10 +262,10 @@ def moments(model: RunReport) -> Cut:
 def fairness(model: RunReport) -> Cut:
     """One row per client; if there are many, those that waited longest."""
     order = model.order.clients if model.order is not None else {}
-    rows: dict[str, tuple[Client | None, Overtaken | None]]
+    rows: dict[str, tuple[ClientStats | None, Overtaken | None]]
     rows = {client.session: (client, order.get(client.session)) for client in model.clients or ()}
     rows = rows or {name: (None, order[name]) for name in sorted(order, key=session_key)}
-    whole = sum(found.messages for found in order.values())
+    whole = sum(client_order.messages for client_order in order.values())
     kept = list(rows)
     if len(rows) > CLIENTS:
         kept = sorted(rows, key=lambda name: -_longest(*rows[name]))[:CLIENTS]
@@ -252,23 +273,29 @@ def fairness(model: RunReport) -> Cut:
     return Cut(_table((_fairness_row(name, *rows[name], whole) for name in kept), "client"), left)
 
 
-def _longest(client: Client | None, found: Overtaken | None) -> int:
+def _longest(client: ClientStats | None, overtaken: Overtaken | None) -> int:
     if client is None:
-        return found.messages if found is not None else 0
+        return overtaken.messages if overtaken is not None else 0
     return client.wait.p99 if client.wait is not None else -1
 
 
-def _fairness_row(name: str, client: Client | None, found: Overtaken | None, whole: int) -> dict[str, str]:
-    wait, by = client.wait if client is not None else None, found.by if found is not None else None
-    messages = found.messages if found is not None else 0
+def _fairness_row(name: str, client: ClientStats | None, overtaken: Overtaken | None, whole: int) -> dict[str, str]:
+    wait, by = client.wait if client is not None else None, overtaken.by if overtaken is not None else None
+    messages = overtaken.messages if overtaken is not None else 0
     return {
-        "client": name, "sent": f"{client.sent:,}" if client else "", "in the file": f"{messages:,}" if whole else "",
-        "of all": f"{messages / whole:.1%}" if whole else "", "wait p50": duration(wait.p50) if wait else "",
-        "p99": duration(wait.p99) if wait else "", "most": duration(wait.most) if wait else "",
-        "sent again": f"{client.resent:,}" if client else "", "overtaken": f"{found.overtaken:,}" if found else "",
-        "share": f"{found.overtaken / max(1, messages):.1%}" if found else "",
-        "by p50": duration(by.p50) if by else "", "by most": duration(by.most) if by else "",
-    }  # fmt: skip
+        "client": name,
+        "sent": f"{client.sent:,}" if client else "",
+        "in the file": f"{messages:,}" if whole else "",
+        "of all": f"{messages / whole:.1%}" if whole else "",
+        "wait p50": duration(wait.p50) if wait else "",
+        "p99": duration(wait.p99) if wait else "",
+        "most": duration(wait.most) if wait else "",
+        "sent again": f"{client.resent:,}" if client else "",
+        "overtaken": f"{overtaken.overtaken:,}" if overtaken else "",
+        "share": f"{overtaken.overtaken / max(1, messages):.1%}" if overtaken else "",
+        "by p50": duration(by.p50) if by else "",
+        "by most": duration(by.most) if by else "",
+    }
 
 
 def order_sentences(model: RunReport) -> list[str]:

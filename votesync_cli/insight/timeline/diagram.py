@@ -152,7 +152,7 @@ class Timeline:
             yield {"is": what, **shown, **{name: names[shown[name]] for name in ("lane", "to") if name in shown}}
 
 
-class Choice(NamedTuple):
+class DiagramScope(NamedTuple):
     """What to draw: the rounds `first` to `last` and whatever happens meanwhile. `clients` adds lanes for clients."""
 
     first: int | None = None
@@ -164,22 +164,21 @@ class Choice(NamedTuple):
         return (self.first is None or index >= self.first) and (self.last is None or index <= self.last)
 
 
-EVERYTHING = Choice()
+EVERYTHING = DiagramScope()
 
 
-def timeline(found: Recording, choice: Choice = EVERYTHING) -> Timeline:
+def draw_timeline(recording: Recording, choice: DiagramScope = EVERYTHING) -> Timeline:
     """Draw a diagram."""
-    chosen = {index: trace for index, trace in sorted(found.traces.items()) if choice.has(index)}
-    start, end = _window(found, chosen, choice)
-    out = _Drawing(found, choice, start, end).draw(chosen)
-    if found.by_wall:
-        out.notes.append(f"{found.by_wall:,} events are placed by wall-clock time, since another machine logged them.")
+    traces = {index: trace for index, trace in sorted(recording.traces.items()) if choice.has(index)}
+    start, end = _window(recording, traces, choice)
+    out = _Drawing(recording, choice, start, end).draw(traces)
+    out.notes += recording.clock_notes
     return out
 
 
-def live_picture(found: Recording, chosen: Mapping[int, RoundTrace], zero: int, end: int) -> Timeline:
+def live_picture(recording: Recording, traces: Mapping[int, RoundTrace], zero: int, end: int) -> Timeline:
     """Some rounds of a run that goes on, and all that happened between the rounds from `zero` to `end`."""
-    return _Drawing(found, EVERYTHING, zero, end).draw(chosen)
+    return _Drawing(recording, EVERYTHING, zero, end).draw(traces)
 
 
 def noticed_bands(picture: Timeline) -> list[Band]:
@@ -193,45 +192,48 @@ def noticed_bands(picture: Timeline) -> list[Band]:
     return [noticed(band) if band.kind == "down" else band for band in picture.bands]
 
 
-def whole_bands(found: Recording) -> list[Band]:
+def whole_bands(recording: Recording) -> list[Band]:
     """The `noticed_bands` of the whole run, with times on the axis of the run."""
-    picture = timeline(found, Choice(last=0))  # no round has this number
+    picture = draw_timeline(recording, DiagramScope(last=0))  # no round has this number
     return [band._replace(start=band.start + picture.zero, end=band.end + picture.zero) for band in noticed_bands(picture)]
 
 
-def _window(found: Recording, chosen: Mapping[int, RoundTrace], choice: Choice) -> tuple[int, int]:
+def _window(recording: Recording, traces: Mapping[int, RoundTrace], choice: DiagramScope) -> tuple[int, int]:
     """The time to draw; chosen rounds limit it."""
-    times = [event.t for event in (*found.events[:1], *found.events[-1:])]
+    times = [event.t for event in (*recording.events[:1], *recording.events[-1:])]
     if choice.clients and choice[:2] == (None, None):
-        times += [sent.invoked for sent in found.sent.values()] + [s.answered for s in found.sent.values() if s.answered]
+        times += [sent.invoked for sent in recording.sent.values()] + [
+            s.answered for s in recording.sent.values() if s.answered
+        ]
     start, end = min(times, default=0), max(times, default=0)
-    spells = [spell for trace in chosen.values() if (spell := spell_of(trace)) is not None]
+    spells = [spell for trace in traces.values() if (spell := spell_of(trace)) is not None]
     if spells and choice.first is not None:
         start = max(start, min(spell.start for spell in spells))
     if spells and choice.last is not None:
         end = min(end, max(spell.end for spell in spells))
-    sends = [sent.invoked for sent in found.sent.values() if sent.round in chosen] if choice.clients else []
+    sends = [sent.invoked for sent in recording.sent.values() if sent.round in traces] if choice.clients else []
     return min([start, *sends]), end
 
 
 class _Drawing:
     """Builds a diagram of the time from `start` to `end`. Only here do times become relative to `start`."""
 
-    def __init__(self, found: Recording, choice: Choice, start: int, end: int) -> None:
-        nodes, sessions = found.nodes, found.sessions if choice.clients else ()
-        self._found, self._start, self._end = found, start, end
+    def __init__(self, recording: Recording, choice: DiagramScope, start: int, end: int) -> None:
+        nodes, sessions = recording.nodes, recording.sessions if choice.clients else ()
+        self._recording, self._start, self._end = recording, start, end
         self._lane = {name: number for number, name in enumerate([*nodes, *sessions])}
         lanes = [*(Lane("node", str(node)) for node in nodes), *(Lane("client", session) for session in sessions)]
         self._out = Timeline(lanes, len(nodes), start)
         self._mark: dict[int, int] = {}  # id of an event -> its mark
 
-    def draw(self, chosen: Mapping[int, RoundTrace]) -> Timeline:
+    def draw(self, traces: Mapping[int, RoundTrace]) -> Timeline:
         """Draw everything."""
         out = self._out
         inside = [
-            event for event in self._found.events
-            if (event.round in chosen if isinstance(event, AboutRound) else self._start <= event.t <= self._end)
-        ]  # fmt: skip
+            event
+            for event in self._recording.events
+            if (event.round in traces if isinstance(event, AboutRound) else self._start <= event.t <= self._end)
+        ]
         if inside:
             out.began = inside[0].ts - (inside[0].t - self._start) / 1e6
         for event in inside:
@@ -239,12 +241,12 @@ class _Drawing:
             index = event.round if isinstance(event, AboutRound) else None
             lane = self._lane[event.node]
             out.marks.append(Mark(event.t - self._start, lane, event.kind, event.term, index, phrase(event), event))
-        for trace in chosen.values():
+        for trace in traces.values():
             self._round(trace)
         self._elections(inside)
         out.bands = [band for band in self._bands() if band is not None]
         if len(self._lane) > out.nodes:
-            self._clients(chosen)
+            self._clients(traces)
         out.arrows.sort(key=lambda arrow: arrow.t)
         out.bars.sort(key=lambda bar: bar.start)
         return out
@@ -297,9 +299,14 @@ class _Drawing:
             self._arrow("written", (held.writer, held.end), (report.node, report.t), trace.round, held.done, report)
 
     def _arrow(
-        self, kind: str, left: tuple[int | str, int], came: tuple[int | str, int], index: int | None,
-        cause: Event | None = None, effect: Event | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        kind: str,
+        left: tuple[int | str, int],
+        came: tuple[int | str, int],
+        index: int | None,
+        cause: Event | None = None,
+        effect: Event | None = None,
+    ) -> None:
         """Draw an arrow from (lane, time) to (lane, time)."""
         lanes, t = (self._lane[left[0]], self._lane[came[0]]), left[1] - self._start
         arrives = max(left[1], came[1]) - self._start
@@ -325,7 +332,7 @@ class _Drawing:
         at_work: dict[tuple[int, str], list[Fault]] = {}
         last: dict[int, Event] = {}
         lost: dict[int, int] = {}  # when each node was lost last
-        for event in self._found.events:
+        for event in self._recording.events:
             match event:
                 case Start():
                     ended = [faults for (node, _), faults in at_work.items() if node == event.node]
@@ -341,11 +348,11 @@ class _Drawing:
                     lost[event.peer] = event.t
             last[event.node] = event
         left = [self._fault(faults, self._end) for faults in at_work.values()]
-        frozen = {node for _, until, node in self._found.paused if until >= self._end}  # others lose those, too
+        frozen = {node for _, until, node in self._recording.paused if until >= self._end}  # others lose those, too
         gone = [e for e in last.values() if isinstance(e, Stop) or (lost.get(e.node, -1) >= e.t and e.node not in frozen)]
         left += [self._down(event, self._end) for event in gone]
         yield from (band and band._replace(is_open=True) for band in left)
-        for since, until, node in self._found.paused:
+        for since, until, node in self._recording.paused:
             band = self._band(node, since, until, "paused", f"node {node} was paused manually")
             yield band and band._replace(is_open=until >= self._end)
 
@@ -367,11 +374,11 @@ class _Drawing:
         start, end = max(since, self._start) - self._start, min(until, self._end) - self._start
         return Band(self._lane[node], start, end, kind, text)
 
-    def _clients(self, chosen: Mapping[int, RoundTrace]) -> None:
+    def _clients(self, traces: Mapping[int, RoundTrace]) -> None:
         """Draw what the clients did, and sort all marks by time again."""
         marks, arrows, zero = self._out.marks, self._out.arrows, self._start
-        for sent in self._found.sent.values():
-            if sent.round not in chosen if sent.round is not None else not zero <= sent.invoked <= self._end:
+        for sent in self._recording.sent.values():
+            if sent.round not in traces if sent.round is not None else not zero <= sent.invoked <= self._end:
                 continue
             lane, node = self._lane[sent.session], -1
             for t, asked in sent.tries:

@@ -36,8 +36,8 @@ class Moment(NamedTuple):
 def moments(picture: Timeline) -> list[Moment]:
     """The moments of a picture, by time."""
     happened = [mark.event for mark in picture.marks if isinstance(mark.event, Happening) and mark.round is None]
-    found = [*_elections(picture), *_states(noticed_bands(picture)), *_others(happened, picture)]
-    return sorted(found, key=lambda moment: moment.t)
+    unsorted = [*_elections(picture), *_states(noticed_bands(picture)), *_others(happened, picture)]
+    return sorted(unsorted, key=lambda moment: moment.t)
 
 
 def _elections(picture: Timeline) -> Iterator[Moment]:
@@ -47,9 +47,9 @@ def _elections(picture: Timeline) -> Iterator[Moment]:
     for mark in picture.marks:
         if isinstance(mark.event, _OF_ELECTIONS) and not (isinstance(mark.event, events.Election) and mark.event.pre):
             terms.setdefault(mark.event.term, []).append(mark.event)
-    for term, said in terms.items():
-        stood = [event for event in said if isinstance(event, events.Election)]
-        won = next((event for event in said if isinstance(event, events.Leader)), None)
+    for term, of_term in terms.items():
+        stood = [event for event in of_term if isinstance(event, events.Election)]
+        won = next((event for event in of_term if isinstance(event, events.Leader)), None)
         if won is None and not stood:
             continue  # a follower that came back later
         first = min([*stood, *([won] if won else [])], key=lambda event: event.t)
@@ -84,8 +84,10 @@ def _states(bands: Iterable[Band]) -> Iterator[Moment]:
 def _others(happened: Sequence[Happening], picture: Timeline) -> Iterator[Moment]:
     """All else; what several nodes logged at about the same time is one moment."""
     lane = {name.name: number for number, name in enumerate(picture.lanes[: picture.nodes])}
-    told = [event for event in happened if not isinstance(event, _OF_ELECTIONS | _ROUTINE | events.Stop) and not event.is_minor]
-    for together in bursts(told, TOGETHER):
+    notable = [
+        event for event in happened if not isinstance(event, _OF_ELECTIONS | _ROUTINE | events.Stop) and not event.is_minor
+    ]
+    for together in bursts(notable, TOGETHER):
         for folded in fold(structs.replace(event, term=together[0].term) for event in together):  # terms differ in a split
             event = folded.happening
             kind = {"start": "up", "fault": "fault", "heal": "heal"}.get(event.kind, "note")

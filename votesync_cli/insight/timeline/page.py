@@ -27,7 +27,7 @@ MOST_TEXT = 160  # characters of a message that are shown
 MOST_ROUNDS = 20_000  # of a run with more, a page has every second, fifth, tenth … one
 
 
-class Entry(NamedTuple):
+class ShownMessage(NamedTuple):
     """A message in the file: the line it begins with, and who sent it through which node."""
 
     line: int
@@ -36,27 +36,36 @@ class Entry(NamedTuple):
     text: str
 
 
-def entries(found: FileRound, keep: str | None = None) -> list[Entry]:
+def entries(round_: FileRound, keep: str | None = None) -> list[ShownMessage]:
     """The first messages of a round, and one with the text to `keep` wherever it is."""
-    blocks = [*found.blocks[:MOST_LINES], *[block for block in found.blocks[MOST_LINES:] if block.text == keep][:1]]
-    return [Entry(block.line, block.node, block.session, block.text[:MOST_TEXT]) for block in blocks]
+    blocks = [*round_.blocks[:MOST_LINES], *[block for block in round_.blocks[MOST_LINES:] if block.text == keep][:1]]
+    return [ShownMessage(block.line, block.node, block.session, block.text[:MOST_TEXT]) for block in blocks]
 
 
 def run_data(
-    picture: Timeline, title: str, verdict: Sequence[Mapping[str, Any]] = (), lines: Mapping[int, Sequence[Entry]] | None = None
+    picture: Timeline,
+    title: str,
+    verdict: Sequence[Mapping[str, Any]] = (),
+    lines: Mapping[int, Sequence[ShownMessage]] | None = None,
 ) -> dict[str, Any]:
     """All that the page needs. `verdict` has the rows of `verify --json`, `lines` the messages of rounds, by number."""
     every = next(step for step in round_numbers() if len(picture.rounds) <= step * MOST_ROUNDS)
     return {
-        "title": title, "lanes": list(map(str, picture.lanes)), "nodes": picture.nodes, "began": picture.began,
-        "end": picture.end, "notes": picture.notes, "proof": proof(verdict) or UNJUDGED, "kinds": list(ARROWS),
+        "title": title,
+        "lanes": list(map(str, picture.lanes)),
+        "nodes": picture.nodes,
+        "began": picture.began,
+        "end": picture.end,
+        "notes": picture.notes,
+        "proof": proof(verdict) or UNJUDGED,
+        "kinds": list(ARROWS),
         "rounds": round_rows(picture, lines or {})[::every],
         "between": between(picture),
         "violations": [[v.rule, v.start, v.end - v.start, v.round, v.text] for v in picture.violations],
-    }  # fmt: skip
+    }
 
 
-def round_rows(picture: Timeline, lines: Mapping[int, Sequence[Entry]]) -> list[list[Any]]:
+def round_rows(picture: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
     """A row for each round: number, start, duration, state, leader, term, messages, arrows, permissions, events, lines."""
     arrows, bars, marks = defaultdict(list), defaultdict(list), defaultdict(list)
     for arrow in picture.arrows:
@@ -69,12 +78,23 @@ def round_rows(picture: Timeline, lines: Mapping[int, Sequence[Entry]]) -> list[
     for spell in picture.rounds:
         number, start = spell.round, spell.start
         held = [(b.lane, b.start - start, b.end - b.start, b.turn, b.upto, b.attempt, int(b.sure)) for b in bars[number]]
-        said = [[mark.t - start, mark.lane, mark.kind, mark.text] for mark in marks[number]]
+        events = [[mark.t - start, mark.lane, mark.kind, mark.text] for mark in marks[number]]
         term = next((mark.term for mark in marks[number] if mark.term), 0)
-        rows.append([
-            number, start, spell.end - start, spell.state, spell.leader, term, spell.many,
-            _flat(arrows[number], start), [part for row in held for part in row], said, list(lines.get(number, ())),
-        ])  # fmt: skip
+        rows.append(
+            [
+                number,
+                start,
+                spell.end - start,
+                spell.state,
+                spell.leader,
+                term,
+                spell.many,
+                _flat(arrows[number], start),
+                [part for row in held for part in row],
+                events,
+                list(lines.get(number, ())),
+            ]
+        )
     return rows
 
 

@@ -32,10 +32,10 @@ def shiviz(picture: Timeline) -> Iterator[str]:
         clock[mark.lane] = clock.get(mark.lane, 0) + 1
         clocks[number] = dict(clock)
         named = {hosts[host]: count for host, count in sorted(clock.items())}
-        yield f"{hosts[mark.lane]} {json.dumps(named)}\n{_said(mark)}\n"
+        yield f"{hosts[mark.lane]} {json.dumps(named)}\n{_event_text(mark)}\n"
 
 
-def _said(mark: Mark) -> str:
+def _event_text(mark: Mark) -> str:
     about = f" round {mark.round}" if mark.round is not None else ""
     return f"{mark.kind}{about}: {mark.text}".replace("\n", " ")
 
@@ -53,7 +53,7 @@ def _in_causal_order(picture: Timeline) -> Iterator[tuple[int, Sequence[int]]]:
     while any(lanes):
         heads = [lane[0] for lane in lanes if lane]
         ready = [head for head in heads if all(cause in done for cause in causes[head])]
-        chosen = min(ready or heads, key=lambda head: (picture.marks[head].t, head))
-        lanes[picture.marks[chosen].lane].popleft()
-        done.add(chosen)
-        yield chosen, [cause for cause in causes.pop(chosen, ()) if cause in done]
+        earliest = min(ready or heads, key=lambda head: (picture.marks[head].t, head))
+        lanes[picture.marks[earliest].lane].popleft()
+        done.add(earliest)
+        yield earliest, [cause for cause in causes.pop(earliest, ()) if cause in done]

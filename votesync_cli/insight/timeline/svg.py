@@ -34,26 +34,51 @@ text{font:12px system-ui,"Noto Sans",sans-serif;fill:#1b1f24}.soft{fill:#5d6670}
 text.bad,text.election{stroke:#14171b}}
 """
 _ARROWS = {
-    "ballot": "ballot", "vote": "vote", "late": "late", "refusal": "refusal", "grant": "grant", "pass": "grant",
-    "written": "written", "asks": "election", "elects": "election", "leads": "election", "send": "client", "ack": "client",
-}  # fmt: skip
+    "ballot": "ballot",
+    "vote": "vote",
+    "late": "late",
+    "refusal": "refusal",
+    "grant": "grant",
+    "pass": "grant",
+    "written": "written",
+    "asks": "election",
+    "elects": "election",
+    "leads": "election",
+    "send": "client",
+    "ack": "client",
+}
 _LEGEND = (
-    ("ballot", "ballot"), ("vote", "vote"), ("late", "late vote"), ("refusal", "vote no"), ("grant", "grant, passed on"),
-    ("written", "report"), ("election", "election"),
-)  # fmt: skip
+    ("ballot", "ballot"),
+    ("vote", "vote"),
+    ("late", "late vote"),
+    ("refusal", "vote no"),
+    ("grant", "grant, passed on"),
+    ("written", "report"),
+    ("election", "election"),
+)
 _SHAPES_TOLD = (
-    ("ballot", "proposes"), ("vote", "votes"), ("decided", "has a majority"), ("written", "fully written"),
-    ("leader", "elected"), ("timeout", "trouble"),
-)  # fmt: skip
+    ("ballot", "proposes"),
+    ("vote", "votes"),
+    ("decided", "has a majority"),
+    ("written", "fully written"),
+    ("leader", "elected"),
+    ("timeout", "trouble"),
+)
 # kind -> CSS class and the points of its shape, or None for a circle
 _SHAPES: dict[str, tuple[str, str | None]] = {
-    "ballot": ("ballot", "-4,-4 4,-4 4,4 -4,4"), "decided": ("ballot", "0,-6 6,0 0,6 -6,0"), "vote": ("vote", None),
-    "grant": ("grant", "-4,-5 5,0 -4,5"), "turn": ("grant", "-1,-7 1,-7 1,7 -1,7"),
+    "ballot": ("ballot", "-4,-4 4,-4 4,4 -4,4"),
+    "decided": ("ballot", "0,-6 6,0 0,6 -6,0"),
+    "vote": ("vote", None),
+    "grant": ("grant", "-4,-5 5,0 -4,5"),
+    "turn": ("grant", "-1,-7 1,-7 1,7 -1,7"),
     "written": ("written", "-1,-9 6,-9 6,-4 1,-4 1,9 -1,9"),
     "leader": ("election", "0,-9 3,-3 9,-3 4,1 6,8 0,4 -6,8 -4,1 -9,-3 -3,-3"),
-    "timeout": ("bad", "-6,-5 -5,-6 0,-1 5,-6 6,-5 1,0 6,5 5,6 0,1 -5,6 -6,5 -1,0"), "election": ("election", None),
-    "voted": ("election", None), "send": ("client", None), "ok": ("client", None),
-}  # fmt: skip
+    "timeout": ("bad", "-6,-5 -5,-6 0,-1 5,-6 6,-5 1,0 6,5 5,6 0,1 -5,6 -6,5 -1,0"),
+    "election": ("election", None),
+    "voted": ("election", None),
+    "send": ("client", None),
+    "ok": ("client", None),
+}
 _SHAPES |= dict.fromkeys(("step_down", "no_quorum", "fail", "refused", "peer_down"), _SHAPES["timeout"])
 _OTHER = ("written", None)
 

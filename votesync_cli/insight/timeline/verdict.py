@@ -48,13 +48,13 @@ def _failure(row: Mapping[str, Any]) -> Failure:
     shown, many = row.get("counterexample") or {}, row.get("violations") or 1
     text = str(shown.get("what") or row.get("detail") or "it is broken")
     places, votes = shown.get("places") or (), shown.get("votes") or ()
-    said = [_event(place["text"]) for place in places if place.get("source")]
+    quoted = [_event(place["text"]) for place in places if place.get("source")]
     return Failure(
         str(row.get("rule")),
         f"{text} (the first of {many:,})" if many > 1 else text,
         tuple(place["line"] for place in places if place.get("line") and not place.get("source")),
-        tuple((str(event["session"]), event["seq"], event.get("event") == "ok") for event in said if "seq" in event),
-        tuple(event["round"] for event in (*said, *votes) if isinstance(event.get("round"), int)),
+        tuple((str(event["session"]), event["seq"], event.get("event") == "ok") for event in quoted if "seq" in event),
+        tuple(event["round"] for event in (*quoted, *votes) if isinstance(event.get("round"), int)),
         tuple(vote["mono"] for vote in votes if "mono" in vote),
     )
 
@@ -72,22 +72,22 @@ def _offsets_of(file: Iterable[bytes], failed: Iterable[Failure]) -> dict[int, i
     """Map the quoted lines of the file to the offsets at which their rounds begin."""
     lines = {line for failure in failed for line in failure.lines}
     out: dict[int, int] = {}
-    for found in rounds_in(file if lines else ()):
-        out |= {line: found.start for line in lines if found.first <= line <= (found.last or line)}
+    for round_ in rounds_in(file if lines else ()):
+        out |= {line: round_.start for line in lines if round_.first <= line <= (round_.last or line)}
         if len(out) == len(lines):
             break
     return out
 
 
-def mark(picture: Timeline, found: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
+def mark(picture: Timeline, recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
     """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it."""
     failed = failures(verdict)
     offsets = _offsets_of(file, failed)
-    starts = found.rounds_by_offset
+    starts = recording.rounds_by_offset
     spells = {spell.round: spell for spell in picture.rounds}
     for failure in failed:
-        shown = [spells[index] for index in dict.fromkeys(_rounds(failure, found, offsets, starts)) if index in spells]
-        times = [] if shown else [t - picture.zero for t in _times(failure, found)]
+        shown = [spells[index] for index in dict.fromkeys(_rounds(failure, recording, offsets, starts)) if index in spells]
+        times = [] if shown else [t - picture.zero for t in _times(failure, recording)]
         for spell in shown:
             picture.violations.append(Violation(failure.rule, spell.start, spell.end, spell.round, failure.text))
         for t in (t for t in times[:1] if 0 <= t <= picture.end):
@@ -98,19 +98,19 @@ def mark(picture: Timeline, found: Recording, verdict: Iterable[Mapping[str, Any
     picture.violations.sort(key=lambda violation: violation.start)
 
 
-def _rounds(failure: Failure, found: Recording, offsets: Mapping[int, int], starts: Mapping[int, int]) -> Iterator[int]:
+def _rounds(failure: Failure, recording: Recording, offsets: Mapping[int, int], starts: Mapping[int, int]) -> Iterator[int]:
     yield from (starts[offsets[line]] for line in failure.lines if offsets.get(line) in starts)
     yield from failure.rounds
     for session, seq, _ in failure.messages:
-        sent = found.sent.get((session, seq))
+        sent = recording.sent.get((session, seq))
         if sent is not None and sent.round is not None:
             yield sent.round
 
 
-def _times(failure: Failure, found: Recording) -> Iterator[int]:
+def _times(failure: Failure, recording: Recording) -> Iterator[int]:
     """The times of the messages and votes that a counterexample quotes."""
     for session, seq, is_acked in failure.messages:
-        sent = found.sent.get((session, seq))
+        sent = recording.sent.get((session, seq))
         if sent is not None:
             yield sent.answered if is_acked and sent.answered is not None else sent.invoked
     yield from failure.times

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.verify.findings import place_of
-from votesync_cli.verify.reader import Run, read
+from votesync_cli.verify.reader import BlockBatch, read
 from votesync_cli.verify.verdict import Place, Report
 
 
@@ -94,5 +94,5 @@ class Trial:
 def blocks_of(output: Path) -> tuple[Place, ...]:
     """All blocks of a file. Raises: OSError."""
     with output.open("rb") as stream:
-        runs = [piece for piece in read(stream) if isinstance(piece, Run)]
+        runs = [piece for piece in read(stream) if isinstance(piece, BlockBatch)]
     return tuple(place_of(run, place) for run in runs for place in range(len(run)))

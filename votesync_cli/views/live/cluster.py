@@ -28,7 +28,7 @@ from votesync_cli.views.live.listing import Listing
 from votesync_cli.views.live.reading import Diagram, Keys, Lines, Reading
 from votesync_cli.views.page import STYLE_OF
 from votesync_cli.views.rounds import RoundTable
-from votesync_cli.views.timeline import Row
+from votesync_cli.views.timeline import DiagramRow
 from votesync_cli.votes.rounds import RoundView
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
@@ -50,7 +50,7 @@ KEYS = (
 )
 
 
-class Cluster(Protocol):
+class ClusterControls(Protocol):
     """What the app needs from the rest of votesync. All methods may raise VotesyncError."""
 
     def boards(self, is_over: Callable[[], bool]) -> Iterator[Board]:
@@ -171,7 +171,7 @@ class TopApp(Application):
         Binding("ctrl+z", "suspend_process", show=False),
     ]
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ClusterControls) -> None:
         super().__init__()
         self._cluster = cluster
         self.board: Board | None = None
@@ -208,7 +208,7 @@ class TopApp(Application):
         self._tell("#troubles", top.troubles(board))
         self.query_one(Nodes).draw(board)
         self.query_one(Rounds).draw(board)
-        self.query_one("#events", Lines).show([Row(line) for line in top.events(board, None)])
+        self.query_one("#events", Lines).show([DiagramRow(line) for line in top.events(board, None)])
 
     def _tell(self, where: str, lines: Sequence[str]) -> None:
         """Replace a text. The whole screen is laid out again only if its number of lines may have changed."""

@@ -15,7 +15,7 @@ from textual.strip import Strip
 
 from votesync_cli.views.live.reading import Lines, coloured
 from votesync_cli.views.terminal import MARKS
-from votesync_cli.views.timeline import Row
+from votesync_cli.views.timeline import DiagramRow
 
 
 class Listing(Lines):
@@ -39,7 +39,7 @@ class Listing(Lines):
     def fill(self, header: Sequence[str], lines: Sequence[str]) -> None:
         """Replace the header and the lines, and keep the cursor's place."""
         before = self._visible()
-        self.header, self.rows = header, [Row(line) for line in lines]
+        self.header, self.rows = header, [DiagramRow(line) for line in lines]
         self.virtual_size = Size(0, len(header) + len(lines))
         self.move_cursor(self.cursor)
         for y, (old, new) in enumerate(zip(before, self._visible(), strict=True)):

@@ -28,7 +28,7 @@ from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.views import page
 from votesync_cli.views.live.application import Application
 from votesync_cli.views.terminal import MARKS, STYLES
-from votesync_cli.views.timeline import Drawing, Row
+from votesync_cli.views.timeline import DiagramRow, Drawing
 
 
 def coloured(line: str, marks: re.Pattern[str] = MARKS) -> Text:
@@ -39,16 +39,22 @@ def coloured(line: str, marks: re.Pattern[str] = MARKS) -> Text:
     return text
 
 
-def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[Row]]:
+def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]:
     """Lay out a result on `width` columns: a fixed head, and the lines that scroll."""
     if isinstance(result, Timeline):
         drawing = Drawing(result, width)
         return drawing.head, list(drawing.rows())
     paper = Console(
-        file=io.StringIO(), width=width, theme=Theme(STYLES), force_terminal=True, color_system="standard",
-        highlight=False, markup=False, emoji=False,
-    )  # fmt: skip
-    return [], [Row(line) for line in page.lines(result.page, paper)]
+        file=io.StringIO(),
+        width=width,
+        theme=Theme(STYLES),
+        force_terminal=True,
+        color_system="standard",
+        highlight=False,
+        markup=False,
+        emoji=False,
+    )
+    return [], [DiagramRow(line) for line in page.lines(result.page, paper)]
 
 
 class Keys(Static):
@@ -79,10 +85,10 @@ class Lines(ScrollView, can_focus=True):
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        self.rows: Sequence[Row] = ()
+        self.rows: Sequence[DiagramRow] = ()
         self._style = RichStyle.null()
 
-    def show(self, rows: Sequence[Row]) -> None:
+    def show(self, rows: Sequence[DiagramRow]) -> None:
         """Replace the lines, and keep the relative position."""
         if rows == self.rows:
             return
