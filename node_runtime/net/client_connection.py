@@ -129,6 +129,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             return
         self._inbox = self._inbox + data if before else data
         if self._is_limited():
+            self._set_inbox(self._inbox)
             self._wait_for_turn()
             return
         self.work()
@@ -270,6 +271,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         """The deadline passed."""
         if self.state in _IS_OVER:
             self.abort()
+            return
+        if self in self._gateway.inboxes.waiting:  # not the client's fault: the node has stopped reading
+            self._gateway.port.on_refused("client", "busy")
+            self.refuse(self._error("busy", "this node was too busy to read the whole request; connect and send it again"))
             return
         self._gateway.port.on_refused("client", "half_line")
         self.refuse(self._error("half_line", "the request was incomplete; end each one with a newline"))

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from node_runtime.net import gateway, inboxes
-from node_runtime.net.client_connection import MAX_UNREAD, State
+from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, State
 from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE, Paced
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import OneNode
@@ -202,6 +202,40 @@ def test_rule_52_half_lines_together_have_a_budget(monkeypatch: pytest.MonkeyPat
     run(work())
 
 
+def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
+    monkeypatch.setattr(inboxes, "INBOXES", 0)
+    monkeypatch.setattr(gateway, "_HURRIED_S", LIMIT)
+
+    async def work():
+        async with OneNode(half_line_s=LIMIT) as node:
+            (_, stalled), (reader, writer) = await connect(node), await connect(node)
+            stalled.write(b'{"op":')
+            await eventually(lambda: node.gateway.inboxes.held)
+            writer.write(line(1, "x" * 16_000))
+            await eventually(lambda: node.gateway.inboxes.waiting)
+            node.gateway.expect(*node.gateway.inboxes.waiting, 0)
+            assert json.loads(await reader.read())["code"] == "busy"
+            for one in (stalled, writer):
+                one.close()
+
+    run(work())
+
+
+def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
+    async def work():
+        async with OneNode() as node:
+            held = []
+            monkeypatch.setattr(ClientConnection, "_is_limited", lambda _: True)
+            monkeypatch.setattr(node.gateway.pacer, "enqueue", lambda *_, **__: held.append(node.gateway.inboxes.held))
+            _, writer = await connect(node)
+            writer.write(line(1))
+            await eventually(lambda: held)
+            assert held == [len(line(1))]
+            writer.close()
+
+    run(work())
+
+
 def test_rule_17_a_full_queue_stops_reading_without_loss() -> None:
     async def work() -> None:
         async with OneNode(room=100) as node:
@@ -228,47 +262,46 @@ def test_rule_17_a_full_queue_stops_reading_without_loss() -> None:
     run(work())
 
 
-def test_rule_52_a_client_that_never_reads_is_disconnected() -> None:
-    async def work() -> None:
-        async with OneNode() as node:
-            sock = socket.socket()
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            sock.setblocking(False)
-            loop = asyncio.get_running_loop()
-            await loop.sock_connect(sock, (node.address.host, node.address.port))
+@contextlib.asynccontextmanager
+async def never_reading(node):
+    """The node's end of a client that has sent so much that it is not read any more, or was cut off."""
+    with socket.socket() as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        sock.connect((node.address.host, node.address.port))
+        sock.setblocking(False)
+        await eventually(lambda: node.gateway.connections == 1)
+        (connection,) = node.gateway._connections
+        connection._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
 
-            async def flood() -> None:
-                for start in itertools.count(1, 1000):
-                    await loop.sock_sendall(sock, b"".join(line(seq) for seq in range(start, start + 1000)))
+        async def flood():
+            for start in itertools.count(1, 1000):
+                await asyncio.get_running_loop().sock_sendall(sock, b"".join(map(line, range(start, start + 1000))))
+                await asyncio.sleep(0.001)
 
-            flooding = asyncio.ensure_future(flood())
-            await eventually(lambda: node.gateway.connections == 1)
-            (connection,) = node.gateway._connections
-            await eventually(lambda: connection.state is State.CHOKED or flooding.done())
-            assert connection.unread() < 2 * MAX_UNREAD
-            node.is_deciding = False
-            flooding.cancel()
-            await asyncio.gather(flooding, return_exceptions=True)
-            sock.close()
-            await eventually(lambda: node.gateway.connections == 0)
+        flooding = asyncio.ensure_future(flood())
+        await eventually(lambda: connection.state is State.CHOKED or flooding.done())
+        flooding.cancel()
+        await asyncio.gather(flooding, return_exceptions=True)
+        yield connection
+    await eventually(lambda: node.gateway.connections == 0)
+
+
+def test_rule_52_a_client_that_never_reads_is_not_read_either():
+    async def work():
+        async with OneNode() as node, never_reading(node) as connection:
+            assert 0 < connection.unread() < MAX_UNREAD
 
     run(work())
 
 
-def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
 
-    async def work() -> None:
-        async with OneNode() as node:
-            _, writer = await connect(node)
-            writer.transport.pause_reading()
-            for start in itertools.count(1, 1000):
-                writer.write(b"".join(line(seq) for seq in range(start, start + 1000)))
-                await asyncio.sleep(0.001)
-                if "slow_reader" in node.refused:
-                    break
-            writer.transport.abort()
-            await eventually(lambda: node.gateway.connections == 0)
+    async def work():
+        async with OneNode() as node, never_reading(node):
+            period = node.gateway.period
+            await eventually(lambda: node.gateway.period > period)
+            assert node.refused == ["slow_reader"]
 
     run(work())
 
