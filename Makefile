@@ -131,7 +131,6 @@ $(BENCHES): $(RUNS)
 
 bench: $(BENCHES) ## Compare with etcd, PySyncObj and Redis, and update docs/PERFORMANCE.md (BENCH=compare|nodes|…)
 	$(BIN)/python -m benchmarks $(BENCH)
-	@[ "$(BENCH)" = all ] || $(BIN)/python -m benchmarks report
 
 clean: ## Remove what the other targets created
 	rm -rf $(VENV) .windows .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -1,4 +1,4 @@
-"""`python -m benchmarks NAME`: run one benchmark and keep its result; `report` makes docs/PERFORMANCE.md of all of them."""
+"""`python -m benchmarks NAME`: run one benchmark, keep its result, and put it into its page of docs."""
 
 from __future__ import annotations
 
@@ -10,11 +10,24 @@ import traceback
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from benchmarks import bounds, compare, curves, disk, handover, report, single, store, tables, watching, writers
+from benchmarks import (
+    bounds,
+    compare,
+    curves,
+    floods,
+    handover,
+    machine,
+    report,
+    round_cost,
+    single,
+    store,
+    tables,
+    watching,
+    writers,
+)
 from benchmarks.procs import BenchmarkError
 from benchmarks.store import Result
 from benchmarks.systems.base import Span
-from node_runtime.protocol.messages import MAX_MESSAGE
 
 Run = Callable[[argparse.Namespace], Result]
 
@@ -33,7 +46,7 @@ RUNS: Mapping[str, Run] = {
     "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
     **{name: curve(name) for name in curves.CURVES},
-    "disk": lambda o: disk.disk(o.dir, span(o, 5.0)._replace(size=MAX_MESSAGE), o.repetitions or 3),
+    "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
@@ -46,7 +59,8 @@ RUNS: Mapping[str, Run] = {
     "catch-up": lambda o: bounds.catch_up(o.dir, full=o.full),
     "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 30.0)),
     "many-sessions": lambda o: bounds.many_sessions(o.dir, 10_000_000 if o.full else 300_000),
-    "slow-disk": lambda o: bounds.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
+    "slow-disk": lambda o: single.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
+    "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 3, o.only or ()),
 }
 GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": report.PAGES["RELIABILITY.md"], "report": ()}
 
@@ -60,7 +74,7 @@ def parser() -> argparse.ArgumentParser:
     made.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     made.add_argument("--repetitions", type=int, help="of each measurement (default: 3; up 5; failover, handover, top 20)")
     made.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    made.add_argument("--only", action="append", metavar="NAME", help="compare: only systems whose names begin so")
+    made.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one")
     made.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
     made.add_argument("--messages", type=int, default=10_000_000, help="long-log: how long the log gets")
     made.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
@@ -75,18 +89,19 @@ def measure(names: Sequence[str], options: argparse.Namespace, runs: Mapping[str
     for name in names:
         began = time.monotonic()
         try:
-            result = runs[name](options)
+            result = {"machine": machine.describe(options.dir), **runs[name](options)}
             if not options.no_save:
                 store.save(name, result)
+                report.report([name])
             sys.stdout.write(f"\n{tables.render(name, result)}\n")
             sys.stdout.flush()
         except BenchmarkError as error:
-            compare.say(f"benchmarks: {name}: {error}")
+            store.say(f"benchmarks: {name}: {error}")
             failed.append(name)
         except Exception:  # noqa: BLE001  # whatever it is, the rest of an hour's work must not be lost to it
-            compare.say(f"benchmarks: {name}: {traceback.format_exc()}")
+            store.say(f"benchmarks: {name}: {traceback.format_exc()}")
             failed.append(name)
-        compare.say(f"{name} took {time.monotonic() - began:,.0f} s.")
+        store.say(f"{name} took {time.monotonic() - began:,.0f} s.")
     return failed
 
 
@@ -95,15 +110,15 @@ def main(argv: Sequence[str]) -> int:
     options = parser().parse_args(argv)
     try:
         failed = measure(GROUPS.get(options.name, (options.name,)), options)
-        if options.name in GROUPS and not options.no_save:
-            report.report(["RELIABILITY.md"] if options.name == "bounds" else report.PAGES)
+        if options.name == "report":
+            report.report()
     except BenchmarkError as error:
-        compare.say(f"benchmarks: {error}")
+        store.say(f"benchmarks: {error}")
         return 1
     except KeyboardInterrupt:
         return 130
     if failed:
-        compare.say(f"Failed, so that docs keep their older results: {', '.join(failed)}.")
+        store.say(f"Failed, so that docs keep their older results: {', '.join(failed)}.")
     return 1 if failed else 0
 
 

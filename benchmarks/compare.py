@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sys
 import tempfile
 import time
 from collections.abc import Sequence
@@ -13,15 +12,9 @@ from typing import Any
 from benchmarks import machine
 from benchmarks.procs import BenchmarkError
 from benchmarks.stats import short
-from benchmarks.store import Result
+from benchmarks.store import Result, say
 from benchmarks.systems import ALL
 from benchmarks.systems.base import Span, System
-
-
-def say(text: str) -> None:
-    """How it goes, on stderr."""
-    sys.stderr.write(text + "\n")
-    sys.stderr.flush()
 
 
 def compare(directory: Path, span: Span, repetitions: int, only: Sequence[str] = ()) -> Result:
@@ -29,7 +22,6 @@ def compare(directory: Path, span: Span, repetitions: int, only: Sequence[str] =
     kind = machine.file_system(directory)
     if kind in machine.MEMORY_ONLY:
         say(f"The files would lie on {kind}, which makes nothing durable. Name a directory on a disk: --dir")
-    about = machine.describe(directory)
     chosen = [system for system in ALL if not only or any(system.name.startswith(name) for name in only)]
     missing = {system.name: why for system in chosen if (why := system.missing()) is not None}
     for name, why in missing.items():
@@ -46,7 +38,6 @@ def compare(directory: Path, span: Span, repetitions: int, only: Sequence[str] =
                 say(f"{system.name}: {error}")
                 failures.append({"system": system.name, "repetition": str(repetition + 1), "why": str(error)})
     return {
-        "machine": about,
         "span": span._asdict(),
         "systems": {system.name: {"title": system.title, "settings": dict(system.settings())} for system in present},
         "missing": {name: {"title": _title(name), "why": why} for name, why in missing.items()},
@@ -67,9 +58,9 @@ def _measure(system: System, directory: Path, span: Span, turn: str) -> dict[str
     place = Path(tempfile.mkdtemp(prefix="votesync-bench-", dir=directory))
     try:
         modes = {}
-        with system.running(place / "run") as running:
+        with system.running(place / "run") as measure:
             for mode in system.modes:
-                modes[mode.name] = running.measure(mode, span)
+                modes[mode.name] = measure(mode, span)
                 told = modes[mode.name]
                 say(f"{turn} {system.name:<20} {mode.name:<10} {short(told['rate']):>8} msg/s  p50 {told['p50_us']} µs")
         return modes

@@ -1,4 +1,4 @@
-"""What honest clients notice of a flood of cheap requests: `python -m benchmarks.floods`.
+"""What honest clients notice of a flood of cheap requests: `python -m benchmarks floods`.
 
 One client for each node appends in a closed loop, without a flood and with it in turn, several times over, so that whatever
 else the machine does meets both. The flood comes from one process with 64 connections that send as fast as the nodes take it.
@@ -7,7 +7,6 @@ It has the lowest priority: what is measured is the work of the nodes, not the a
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import itertools
 import os
@@ -17,20 +16,18 @@ import socket
 import struct
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any
 
 from benchmarks.procs import BenchmarkError, child_environment, python
-from benchmarks.stats import short, table
-from benchmarks.systems.votesync import Cluster, cluster
-from node_runtime.client.bench import run
-from node_runtime.client.bench_lanes import Plan
+from benchmarks.store import Result, say
+from benchmarks.systems.base import Mode, Span
+from benchmarks.systems.votesync import formed
 from node_runtime.client.histogram import Histogram
-from node_runtime.protocol.config import Address
 
+NODES = 3
 CONNECTIONS = 64
 _PIECE = 500  # requests that are made at once
 _SETTLE_S = 0.2
@@ -147,7 +144,7 @@ class Attacker:
     """A process that floods these ports while it is told to."""
 
     def __init__(self, name: str, ports: Sequence[int]) -> None:
-        command = python("-m", "benchmarks.floods", "--attack", name, *map(str, ports))
+        command = python("-m", "benchmarks.floods", name, *map(str, ports))
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, env=child_environment(), bufsize=0)
 
     @contextlib.contextmanager
@@ -157,7 +154,7 @@ class Attacker:
         yield
         self._turn()
 
-    def end(self) -> None:
+    def close(self) -> None:
         """End the process."""
         self._process.kill()
         self._process.communicate()
@@ -171,80 +168,32 @@ class Attacker:
         time.sleep(_SETTLE_S)
 
 
-class Honest(NamedTuple):
-    """What honest clients had: messages a second, and microseconds that 99 % of them did not exceed."""
-
-    rate: float
-    p99_us: int | None
-
-
-def honest(made: Cluster, seconds: float, latencies: Histogram) -> None:
-    """One client for each node, each with one message under way."""
-    addresses = [Address("127.0.0.1", port) for port in made.ports]
-    done = run(Plan(len(addresses), 1, 16, seconds, _SETTLE_S), addresses, f"honest-{random.getrandbits(48):x}")
-    latencies.merge(done["histogram"])
+def floods(directory: Path, seconds: float, repetitions: int, only: Sequence[str] = ()) -> Result:
+    """Each flood, or those of `only`, at one node and at all."""
+    facts = []
+    for name in only or [*FLOODS, MIXTURE]:
+        facts.append({"flood": name, "at": [_measure(directory, name, count, seconds, repetitions) for count in (1, NODES)]})
+        say(str(facts[-1]))
+    return {"facts": facts}
 
 
-def measure(made: Cluster, name: str, ports: Sequence[int], seconds: float, repetitions: int) -> tuple[Honest, Honest]:
-    """Honest clients without the flood and with it, in turn; each is what all repetitions came to.
+def _measure(directory: Path, name: str, flooded_nodes: int, seconds: float, repetitions: int) -> dict[str, Any]:
+    """One honest client for each node, without the flood and with it in turn.
 
     Raises: BenchmarkError.
     """
     calm, flooded = Histogram(), Histogram()
-    attacker = Attacker(name, ports)
-    try:
+    honest = Mode("closed", NODES, 1), Span(seconds, _SETTLE_S, len(_TEXT))
+    with formed(directory, NODES, "turns") as made, contextlib.closing(Attacker(name, made.ports[:flooded_nodes])) as attacker:
         for _ in range(repetitions):
-            honest(made, seconds, calm)
+            calm.merge(made.load(*honest)["histogram"])
             with attacker.at_work():
-                honest(made, seconds, flooded)
-    finally:
-        attacker.end()
-    made.group.check()
-    in_all = seconds * repetitions
-    return Honest(calm.total / in_all, calm.quantile(0.99)), Honest(flooded.total / in_all, flooded.quantile(0.99))
-
-
-def cells(flood: str, where: str, calm: Honest, flooded: Honest) -> list[str]:
-    """A row of the table."""
-    late = [None if one.p99_us is None else one.p99_us / 1000 for one in (calm, flooded)]
-    grown = f"{late[1] / late[0]:.1f} ×" if late[0] and late[1] else "–"
-    kept = f"{100 * flooded.rate / calm.rate:.0f} %" if calm.rate else "–"
-    return [flood, where, short(calm.rate), short(flooded.rate), kept, short(late[0]), short(late[1]), grown]
-
-
-def main(argv: Sequence[str]) -> int:
-    """Measure and print the table; 1 where it could not go on."""
-    parser = argparse.ArgumentParser(prog="python -m benchmarks.floods", description=__doc__.partition("\n")[0])
-    parser.add_argument("--attack", nargs="+", help=argparse.SUPPRESS)
-    parser.add_argument(
-        "--only", action="append", choices=[*FLOODS, MIXTURE], help="a flood; repeat it for more (default: all)"
-    )
-    parser.add_argument("--nodes", type=int, default=3, help="of the cluster (default: 3)")
-    parser.add_argument("--seconds", type=float, default=1.0, help="of each measurement (default: 1)")
-    parser.add_argument("--repetitions", type=int, default=10, help="how often each is measured, in turn (default: 10)")
-    parser.add_argument("--dir", type=Path, default=Path(tempfile.gettempdir()), help="where files go: on a disk")
-    options = parser.parse_args(argv)
-    if options.attack:
-        attack(options.attack[0], [int(port) for port in options.attack[1:]])
-    rows: list[list[str]] = []
-    try:
-        for name in options.only or [*FLOODS, MIXTURE]:
-            for where, count in (("one node", 1), ("all nodes", options.nodes)):
-                with (
-                    tempfile.TemporaryDirectory(prefix="votesync-floods-", dir=options.dir) as place,
-                    cluster(Path(place) / "run", options.nodes, "turns") as made,
-                ):
-                    found = measure(made, name, made.ports[:count], options.seconds, options.repetitions)
-                rows.append(cells(name, where, *found))
-                sys.stderr.write("  ".join(rows[-1]) + "\n")
-    except BenchmarkError as error:
-        sys.stderr.write(f"floods: {error}\n")
-        return 1
-    heads = ("flood", "at", "msg/s without", "with", "kept", "p99 ms without", "with", "grown")
-    sys.stdout.write(table(heads, rows) + "\n")
-    return 0
+                flooded.merge(made.load(*honest)["histogram"])
+        made.group.check()
+    return {"kept": round(flooded.total / calm.total, 3), "p99_us": [calm.quantile(0.99), flooded.quantile(0.99)]}
 
 
 if __name__ == "__main__":
-    with contextlib.suppress(KeyboardInterrupt):
-        sys.exit(main(sys.argv[1:]))
+    if len(sys.argv) < 3:
+        sys.exit("This is the flooding process of `python -m benchmarks floods`; run that.")
+    attack(sys.argv[1], [int(port) for port in sys.argv[2:]])

@@ -86,11 +86,16 @@ def header_block(path: str, authority: str) -> bytes:
 
     return (
         b"\x83\x86"  # :method POST, :scheme http
-        + b"\x04" + text(path)
-        + b"\x01" + text(authority)
-        + b"\x0f\x10" + text("application/grpc")  # content-type
-        + b"\x00" + text("te") + text("trailers")
-    )  # fmt: skip
+        + b"\x04"
+        + text(path)
+        + b"\x01"
+        + text(authority)
+        + b"\x0f\x10"
+        + text("application/grpc")  # content-type
+        + b"\x00"
+        + text("te")
+        + text("trailers")
+    )
 
 
 class Http2:

@@ -6,11 +6,10 @@ import subprocess
 import time
 from pathlib import Path
 
-from benchmarks import machine
 from benchmarks.procs import BenchmarkError, child_environment, python
-from benchmarks.single import conversation, fact
-from benchmarks.store import Result
+from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
+from benchmarks.systems.votesync import conversation
 from votesync_cli import Cluster
 
 LIMIT_MS = 50.0
@@ -18,7 +17,7 @@ LIMIT_MS = 50.0
 
 def handover(repetitions: int) -> Result:
     """`votesync restart leader`, while a client of another node sends one message after the other."""
-    about, usual, longest = machine.describe(Path.cwd()), list[float](), list[float]()
+    usual, longest = list[float](), list[float]()
     with Cluster(MEMBERS) as cluster:
         for turn in range(repetitions):
             leader = next(row["node"] for row in cluster.status() if row["role"] == "leader")
@@ -31,7 +30,7 @@ def handover(repetitions: int) -> Result:
         fact("a client waits for its answer, usually", "ms", usual),
         fact("its longest wait while the leader is restarted", "ms", longest, LIMIT_MS),
     ]
-    return {"machine": about, "facts": facts}
+    return {"facts": facts}
 
 
 def _waits(port: int, session: str, directory: Path) -> list[float]:

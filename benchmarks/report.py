@@ -6,29 +6,33 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from benchmarks import plots, store, tables
-from benchmarks.compare import say
 from benchmarks.procs import ROOT, BenchmarkError
+from benchmarks.store import say
 
 DOCS = ROOT / "docs"
 PLOTS = DOCS / "performance"
-BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk")
+BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "floods")
 PAGES: Mapping[str, Sequence[str]] = {
     "PERFORMANCE.md": [name for name in tables.RENDERERS if name not in BOUNDS],
     "RELIABILITY.md": BOUNDS,
 }
 
 
-def report(titles: Iterable[str] = PAGES) -> None:
-    """Fill in every part of these pages for which there is a result, and say so of those for which there is none.
+def report(names: Iterable[str] = tables.RENDERERS) -> None:
+    """Fill in these parts of the pages, and draw their plots.
 
     Raises: BenchmarkError where a page has lost a marker.
     """
-    for title in titles:
-        page = (DOCS / title).read_text(encoding="utf-8")
-        for name in PAGES[title]:
-            page = placed(page, name, _part(name))
-        (DOCS / title).write_text(page, encoding="utf-8")
-        say(f"docs/{title} is filled in.")
+    for name in names:
+        page = DOCS / next(title for title, parts in PAGES.items() if name in parts)
+        text = part(name)
+        result = store.load(name)
+        try:
+            if result is not None and plots.draw(name, result, PLOTS / f"{name}.svg"):
+                text += f"\n\n![{name}]({PLOTS.name}/{name}.svg)"
+        except ImportError:
+            say("There are no plots: matplotlib is not installed (pip install 'votesync[bench]').")
+        page.write_text(placed(page.read_text("utf-8"), name, text), "utf-8")
 
 
 def placed(page: str, name: str, text: str) -> str:
@@ -43,16 +47,7 @@ def placed(page: str, name: str, text: str) -> str:
     return pattern.sub(lambda _: f"{begin}\n\n{text}\n\n{end}", page)
 
 
-def _part(name: str) -> str:
+def part(name: str) -> str:
+    """The tables of a benchmark's newest result."""
     result = store.load(name)
-    if result is None:
-        return f"_Not measured yet: `python -m benchmarks {name}`._"
-    text = tables.render(name, result)
-    if not result["points" if "points" in result else "facts" if "facts" in result else "repetitions"]:
-        return text
-    try:
-        if plots.draw(name, result, PLOTS / f"{name}.svg"):
-            text += f"\n\n![{name}]({PLOTS.name}/{name}.svg)"
-    except ImportError:
-        say("There are no plots: matplotlib is not installed (pip install 'votesync[bench]').")
-    return text
+    return f"_Not measured yet: `python -m benchmarks {name}`._" if result is None else tables.render(name, result)

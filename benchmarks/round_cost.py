@@ -28,7 +28,7 @@ from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import Policy
 from node_runtime.startup import open_node
 from node_runtime.tls import client_context
-from votesync_cli.project.authority import Authority
+from votesync_cli.project.authority import Authority, open_authority
 
 NODES = 5
 WARM_UP = 10
@@ -70,7 +70,7 @@ SYSTEM_CALLS = [what for what in OTHERS if what != "frame"]
 INLINED = {"<listcomp>", "<setcomp>", "<dictcomp>"}  # functions of their own up to Python 3.11
 
 
-class Role(NamedTuple):
+class RoleCost(NamedTuple):
     """What a round costs each node of a role, on average."""
 
     nodes: int
@@ -105,7 +105,7 @@ class Profiler:
         return self._stages[code]
 
 
-class Disk(OsStorage):
+class CountingDisk(OsStorage):
     """Real files; an fdatasync takes its time, but only the virtual one."""
 
     def __init__(self, loop: Loop) -> None:
@@ -127,7 +127,7 @@ class Disk(OsStorage):
         self._loop.spend(FDATASYNC)
 
 
-class Client(asyncio.Protocol):
+class LoopingClient(asyncio.Protocol):
     """Sends its next message as soon as the one before is answered. Its rank says which message of a round is the earliest."""
 
     def __init__(self, name: int, rank: float) -> None:
@@ -154,7 +154,7 @@ class Client(asyncio.Protocol):
         self._transport.write(request.encode())
 
 
-class Cluster:
+class VirtualCluster:
     """Five nodes, each with a loop of its own, and one more loop for their clients, of which each has a session.
 
     With an `authority`, all speak TLS.
@@ -168,7 +168,7 @@ class Cluster:
         self.world.run([(loop, node.start()) for loop, node in zip(self.loops, self.nodes, strict=True)])
         self.world.run_until(lambda: all(node.has_leader() for node in self.nodes))
         self.leader: int = self.nodes[0].status()["leader"]
-        self.clients = [Client(number, (number - self.leader - 1) % sessions / sessions) for number in range(sessions)]
+        self.clients = [LoopingClient(number, (number - self.leader - 1) % sessions / sessions) for number in range(sessions)]
         self.world.run([(outside, self._connect(outside, number)) for number in range(sessions)])
 
     def run(self, rounds: int) -> None:
@@ -198,22 +198,30 @@ class Cluster:
         loop = self.loops[number]
         peers = {node: Address("127.0.0.1", 6000 + node) for node in range(NODES)}
         config = NodeConfig(
-            number, "cost", Address("", _client_port(number)), peers[number], peers, str(directory / "shared"),
-            str(directory / str(number)), policy, seed=number, tunables=Tunables(segment_bytes=1 << 20),
+            number,
+            "cost",
+            Address("", _client_port(number)),
+            peers[number],
+            peers,
+            str(directory / "shared"),
+            str(directory / str(number)),
+            policy,
+            seed=number,
+            tunables=Tunables(segment_bytes=1 << 20),
             tls=None if self._authority is None else self._authority.node(number),
-        )  # fmt: skip
+        )
         clock = Clock(lambda: loop.now)
 
         def log(_: bytes) -> bool:
             loop.counts["log"] += 1
             return True
 
-        return Node(config, *open_node(config, Disk(loop), clock.ticks), clock, log)
+        return Node(config, *open_node(config, CountingDisk(loop), clock.ticks), clock, log)
 
 
-def measure(policy: Policy, rounds: int = ROUNDS) -> dict[str, Role]:
+def measure(policy: Policy, rounds: int = ROUNDS, *, tls: bool = False) -> dict[str, RoleCost]:
     """The mean of so many rounds of five messages, by role, after a few that do not count."""
-    leader, spent = _spent(policy, rounds, NODES)
+    leader, spent = _spent(policy, rounds, NODES, tls=tls)
     assert all(each["rounds"] == rounds for each in spent), "each round has a message of each client"
     ring = [(leader + place) % NODES for place in range(NODES)]  # the first after the leader has the earliest message
     writers = NODES if policy is Policy.TURNS else 2
@@ -227,10 +235,10 @@ def measure_many(policy: Policy, sessions: int = MANY, each: int = 3) -> dict[st
     return {what: sum(node[what] for node in spent) / (each * sessions) for what in (*CALLS, *OTHERS)}
 
 
-def _spent(policy: Policy, each: int, sessions: int) -> tuple[int, list[Counter[str]]]:
+def _spent(policy: Policy, each: int, sessions: int, *, tls: bool = False) -> tuple[int, list[Counter[str]]]:
     """The leader, and what the nodes have spent while each session got so many answers."""
     with tempfile.TemporaryDirectory(prefix="votesync-cost-") as directory:
-        cluster = Cluster(policy, Path(directory), sessions)
+        cluster = VirtualCluster(policy, Path(directory), sessions, open_authority(Path(directory), "cost") if tls else None)
         cluster.run(WARM_UP if sessions == NODES else 1)
         before = cluster.counts()
         with profiled(Profiler(cluster.world)):
@@ -240,12 +248,12 @@ def _spent(policy: Policy, each: int, sessions: int) -> tuple[int, list[Counter[
     return cluster.leader, spent
 
 
-def calls(roles: Mapping[str, Role]) -> float:
+def calls(roles: Mapping[str, RoleCost]) -> float:
     """The Python calls of a round, of all nodes together."""
     return sum(role.nodes * role.counts[stage] for role in roles.values() for stage in CALLS)
 
 
-def report(costs: Mapping[Policy, Mapping[str, Role]]) -> str:
+def report(costs: Mapping[Policy, Mapping[str, RoleCost]]) -> str:
     """A table by stage and role."""
     columns, shown = ["a round of five messages costs"], []
     for policy, roles in costs.items():
@@ -273,8 +281,8 @@ def _table(columns: Sequence[str], shown: Iterable[Mapping[str, float]], digits:
     return table(columns, rows)
 
 
-def _mean(spent: Sequence[Counter[str]], rounds: int) -> Role:
-    return Role(len(spent), {what: sum(each[what] for each in spent) / len(spent) / rounds for what in (*CALLS, *OTHERS)})
+def _mean(spent: Sequence[Counter[str]], rounds: int) -> RoleCost:
+    return RoleCost(len(spent), {what: sum(each[what] for each in spent) / len(spent) / rounds for what in (*CALLS, *OTHERS)})
 
 
 @contextmanager
@@ -295,6 +303,14 @@ def _client_port(node: int) -> int:
     return 5000 + node
 
 
+def all_tables() -> str:
+    """Count everything."""
+    costs = {policy: measure(policy) for policy in Policy}
+    secured = (
+        f"With TLS on all connections, a round of `turns` costs {calls(measure(Policy.TURNS, tls=True)):,.0f} Python calls."
+    )
+    return "\n\n".join([report(costs), secured, report_many({policy: measure_many(policy) for policy in Policy})])
+
+
 if __name__ == "__main__":
-    sys.stdout.write(report({policy: measure(policy) for policy in Policy}) + "\n\n")
-    sys.stdout.write(report_many({policy: measure_many(policy) for policy in Policy}) + "\n")
+    sys.stdout.write(all_tables() + "\n")

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
 import os
-import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
-from benchmarks import machine
-from benchmarks.compare import say
 from benchmarks.procs import BenchmarkError, child_environment, python
-from benchmarks.store import Result
+from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
-from benchmarks.systems.votesync import SETTINGS, Cluster, cluster
+from benchmarks.systems.votesync import BareCluster, conversation, formed
+from node_runtime.net import control
 from node_runtime.protocol.blocks import native_block, render_round
 from node_runtime.protocol.config import Tunables
 
@@ -30,14 +25,7 @@ IDLE_RSS_MB = 35.0
 BLOCKS_PER_S = 1_000_000
 TIMES_WC = 8.0
 SETTLE_S = 2.0
-
-
-def fact(
-    what: str, unit: str, values: Sequence[float], limit: float | None = None, *, at_least: bool = False
-) -> dict[str, Any]:
-    """A named figure, measured some times, and what it is held against."""
-    say(f"{what}: {', '.join(f'{value:,.3g}' for value in values)} {unit}")
-    return {"what": what, "unit": unit, "values": [round(v, 4) for v in values], "limit": limit, "at_least": at_least}
+SLOW_MS = (50, 200, 1000)
 
 
 # --- verify ---
@@ -45,7 +33,7 @@ def fact(
 
 def verify(directory: Path, blocks: int, repetitions: int) -> Result:
     """`votesync verify FILE` on files of so many blocks, beside `wc -l` and `sha256sum` of the same file."""
-    about, facts = machine.describe(directory), []
+    facts = []
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place:
         for round_size in (5, 1000):
             file = Path(place) / f"output-{round_size}.txt"
@@ -63,7 +51,7 @@ def verify(directory: Path, blocks: int, repetitions: int) -> Result:
                 fact(f"the same over `wc -l` and `sha256sum`, {of}", "×", _ratios(times, plain), TIMES_WC),
                 fact(f"memory of verify at its peak, {of}", "MB", memory),
             ]
-    return {"machine": about, "facts": facts, "notes": [f"Files of {blocks:,} blocks; the start of the program included."]}
+    return {"facts": facts, "notes": [f"Files of {blocks:,} blocks; the start of the program included."]}
 
 
 def _ratios(times: Sequence[float], plain: Sequence[float]) -> list[float]:
@@ -76,8 +64,8 @@ def _write_file(file: Path, blocks: int, round_size: int) -> None:
     with file.open("wb") as out:
         while written < blocks:
             many = range(written, min(written + round_size, blocks))
-            made = [native_block(at % MEMBERS, str(at % MEMBERS), stamp + at, f"{at // MEMBERS + 1}") for at in many]
-            out.write(render_round(made))
+            rendered = [native_block(at % MEMBERS, str(at % MEMBERS), stamp + at, f"{at // MEMBERS + 1}") for at in many]
+            out.write(render_round(rendered))
             written += len(many)
 
 
@@ -104,7 +92,7 @@ def _run(command: Sequence[str], cwd: Path | None = None, codes: Sequence[int] =
 
 def up(directory: Path, repetitions: int) -> Result:
     """`votesync up --nodes 5` on the local engine, from the command to its end: formed, every node in touch."""
-    about, times, downs = machine.describe(directory), [], []
+    times, downs = [], []
     votesync = python("-m", "votesync_cli", "--engine", "local")
     for _ in range(repetitions):
         with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place:
@@ -116,7 +104,7 @@ def up(directory: Path, repetitions: int) -> Result:
         fact("`votesync up --nodes 5` until formed", "s", times, UP_S),
         fact("`votesync down -v`", "s", downs),
     ]
-    return {"machine": about, "facts": facts}
+    return {"facts": facts}
 
 
 # --- fail-over ---
@@ -124,23 +112,32 @@ def up(directory: Path, repetitions: int) -> Result:
 
 def failover(directory: Path, repetitions: int) -> Result:
     """The leader is killed (SIGKILL) and at once a message is sent through another node: how long until it is written."""
-    about, gaps = machine.describe(directory), []
-    with (
-        tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place,
-        cluster(Path(place) / "run", MEMBERS, "turns", SETTINGS["turns"]) as made,
-    ):
-        for turn in range(repetitions):
-            gaps.append(_kill_leader(made, turn))
-            made.form()
+    gaps = _gaps(directory, repetitions)
     asked = f"Asked: 1.5 × the election timeout's upper bound ({ELECTION_MAX_S * 1000:g} ms by default), median."
     return {
-        "machine": about,
         "facts": [fact("leader killed until the next message is written", "s", gaps, GAP_S)],
         "notes": [asked],
     }
 
 
-def _kill_leader(made: Cluster, turn: int) -> float:
+def slow_disk(directory: Path, repetitions: int) -> Result:
+    """The same while every fsync takes long."""
+    what = "leader killed until the next message is written, fsyncs of {} ms"
+    return {"facts": [fact(what.format(ms), "s", _gaps(directory, repetitions, ms)) for ms in SLOW_MS]}
+
+
+def _gaps(directory: Path, repetitions: int, fsync_ms: int = 0) -> list[float]:
+    gaps = []
+    with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as made:
+        for config in made.configs.values() if fsync_ms else ():
+            control.ask(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
+        for turn in range(repetitions):
+            made.form()
+            gaps.append(_kill_leader(made, turn))
+    return gaps
+
+
+def _kill_leader(made: BareCluster, turn: int) -> float:
     leader = made.leader()
     survivor = (leader + 1) % len(made.configs)
     with conversation(made.ports[survivor]) as ask:
@@ -159,31 +156,14 @@ def _kill_leader(made: Cluster, turn: int) -> float:
     return took
 
 
-@contextlib.contextmanager
-def conversation(port: int) -> Iterator[Any]:
-    """With a node: a line there, a reply back."""
-    with socket.create_connection(("127.0.0.1", port), timeout=30.0) as link, link.makefile("rwb") as file:
-
-        def ask(line: str) -> dict[str, Any]:
-            file.write(line.encode() + b"\n")
-            file.flush()
-            reply: dict[str, Any] = json.loads(file.readline())
-            return reply
-
-        yield ask
-
-
 # --- idle ---
 
 
 def idle(directory: Path, seconds: float, repetitions: int) -> Result:
     """Five nodes that nobody talks to: processor time of all, memory of each."""
-    about, percents, memory = machine.describe(directory), [], []
+    percents, memory = [], []
     for _ in range(repetitions):
-        with (
-            tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place,
-            cluster(Path(place) / "run", MEMBERS, "turns", SETTINGS["turns"]) as made,
-        ):
+        with formed(directory, MEMBERS, "turns") as made:
             time.sleep(SETTLE_S)
             before = made.group.cpu()
             time.sleep(seconds)
@@ -193,4 +173,4 @@ def idle(directory: Path, seconds: float, repetitions: int) -> Result:
         fact("processor time of five idle nodes", "% of one core", percents, IDLE_PERCENT),
         fact("memory of the greatest idle node", "MB", memory, IDLE_RSS_MB),
     ]
-    return {"machine": about, "facts": facts, "notes": [f"Over {seconds:g} s each."]}
+    return {"facts": facts, "notes": [f"Over {seconds:g} s each."]}

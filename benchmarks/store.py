@@ -1,14 +1,30 @@
-"""The files of results: `benchmarks/results/NAME.json`, one a benchmark, the newest run only."""
+"""Results, as they come and in their files: `benchmarks/results/NAME.json`, one a benchmark, the newest run only."""
 
 from __future__ import annotations
 
 import json
+import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 RESULTS = Path(__file__).resolve().parent / "results"
 
 Result = dict[str, Any]
+
+
+def say(text: str) -> None:
+    """How it goes, on stderr."""
+    sys.stderr.write(text + "\n")
+    sys.stderr.flush()
+
+
+def fact(
+    what: str, unit: str, values: Sequence[float], limit: float | None = None, *, at_least: bool = False
+) -> dict[str, Any]:
+    """A named figure, measured some times, and what it is held against."""
+    say(f"{what}: {', '.join(f'{value:,.3g}' for value in values)} {unit}")
+    return {"what": what, "unit": unit, "values": [round(v, 4) for v in values], "limit": limit, "at_least": at_least}
 
 
 def save(name: str, result: Result) -> Path:

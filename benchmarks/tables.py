@@ -102,6 +102,33 @@ def curve(result: Result) -> str:
     return machine_line(result) + "\n\n" + table([result["grows"], "writer", *shown, "RSS MiB, greatest node"], rows)
 
 
+def sessions(result: Result) -> str:
+    """The curve, and how close many clients with one message each come to few with many."""
+    points = {
+        (point["at"], point["writer"]): Medians([{"it": one} for one in point["repetitions"]]) for point in result["points"]
+    }
+    shares = []
+    for writer in WRITERS:
+        many, few = points[1000, writer].of("it", "closed"), points[5, writer].of("it", "pipelined")
+        if many and few:
+            share = many.median / few.median
+            shares.append(f"**{share:.2f}** {'✓' if share >= 1 / 3 else '✗'} with `{writer}`")
+    return f"{curve(result)}\n\nThe rate of 1,000 × 1 as a share of that of 5 × 256 (asked: a third): {', '.join(shares)}."
+
+
+def floods(result: Result) -> str:
+    """What honest clients keep of their rate and their p99."""
+    rows = []
+    for fact in result["facts"]:
+        rows.append([fact["flood"]])
+        for outcome in fact["at"]:
+            kept, (calm, flooded) = outcome["kept"], outcome["p99_us"]
+            rows[-1].append(f"{kept:.0%} {'✓' if kept >= 0.5 else '✗'}")
+            rows[-1].append(f"{calm / 1000:.1f} → {flooded / 1000:.1f} {'✓' if flooded <= 2 * calm else '✗'}")
+    columns = [f"{where}: {what}" for where in ("one node", "all nodes") for what in ("rate kept", "p99 ms")]
+    return machine_line(result) + "\n\n" + table(["flood", *columns], rows)
+
+
 def facts(result: Result) -> str:
     """Named figures with their limits."""
     rows = []
@@ -150,10 +177,10 @@ def writers(result: Result) -> str:
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "compare": compare,
     "writers": writers,
+    "round-cost": lambda result: f"{machine_line(result)}\n\n{result['text']}",
     "nodes": curve,
     "sizes": curve,
-    "disk": facts,
-    "sessions": curve,
+    "sessions": sessions,
     "long-log": long_log,
     "verify": facts,
     "up": facts,
@@ -164,6 +191,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "live": facts,
     "frames": facts,
     **dict.fromkeys(("catch-up", "steady", "many-sessions", "slow-disk"), facts),
+    "floods": floods,
 }
 
 

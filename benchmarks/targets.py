@@ -88,7 +88,9 @@ TARGETS = (
     Target(
         "256 × 5 / one process, group commit of 256",
         _over("pipelined", "group-commit-256", their_mode="alone"),
-        None, 0.12, 0.25,
+        None,
+        0.12,
+        0.25,
     ),
     Target("closed ×5 / Redis lock", _over("closed", "redis-lock"), None, None, 0),
-)  # fmt: skip
+)

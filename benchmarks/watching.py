@@ -16,10 +16,8 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.request import urlopen
 
-from benchmarks import machine
 from benchmarks.procs import BenchmarkError, child_environment, cpu_of, python
-from benchmarks.single import fact
-from benchmarks.store import Result
+from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from node_runtime.client.bench import run
 from node_runtime.client.bench_lanes import Plan
@@ -60,7 +58,6 @@ def frames(seconds: float, repetitions: int) -> Result:
     program = shutil.which("chromium") or shutil.which("google-chrome")
     if program is None:
         raise BenchmarkError("There is no chromium on this machine (Debian: apt install chromium).")
-    about = machine.describe(Path.cwd())
     with (
         Cluster(9, clients=9, rate=1.0, messages=1000) as cluster,
         _live(cluster.directory) as (_, url),
@@ -70,14 +67,14 @@ def frames(seconds: float, repetitions: int) -> Result:
         page.goto(url)
         page.locator("#ring .node").nth(8).wait_for()
         found = [float(page.evaluate(_COUNT, seconds)) for _ in range(repetitions)]
-    return {"machine": about, "facts": [fact("frames of the page, nine nodes", "/s", found, FRAMES - 1, at_least=True)]}
+    return {"facts": [fact("frames of the page, nine nodes", "/s", found, FRAMES - 1, at_least=True)]}
 
 
 def _watched(
     verb: str, watch: Callable[[Path], contextlib.AbstractContextManager[int]], seconds: float, repetitions: int
 ) -> Result:
     """Five clients with one message in flight each, on a local cluster of five."""
-    about, alone, watched, busy = machine.describe(Path.cwd()), list[float](), list[float](), list[float]()
+    alone, watched, busy = list[float](), list[float](), list[float]()
     with Cluster(MEMBERS) as cluster:
         nodes = list(cluster.peers.values())
         for _ in range(repetitions):
@@ -93,7 +90,7 @@ def _watched(
         fact("share of the rate that it costs, by pairs of measurements", "%", lost, LIMIT_PERCENT),
         fact(f"processor time of `votesync {verb}`", "% of one core", busy),
     ]
-    return {"machine": about, "facts": facts}
+    return {"facts": facts}
 
 
 def _rate(nodes: list[Address], seconds: float) -> float:

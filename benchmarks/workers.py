@@ -39,8 +39,8 @@ def block_of(arguments: Arguments) -> bytes:
 
 
 def appender(arguments: Arguments) -> Step:
-    """Append a block to the shared file and make it durable."""
-    block = block_of(arguments)
+    """Append a block, or a `group` of them, to the shared file and make it durable."""
+    block = block_of(arguments) * arguments.get("group", 1)
     file = os.open(arguments["file"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
 
     def append() -> None:
@@ -94,18 +94,6 @@ def flock(arguments: Arguments) -> Step:
     return step
 
 
-def group_commit(arguments: Arguments) -> Step:
-    """Append so many blocks with one write and one fdatasync."""
-    blocks = b"".join([block_of(arguments) for _ in range(arguments["group"])])
-    file = os.open(arguments["file"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
-
-    def step() -> None:
-        os.write(file, blocks)
-        os.fdatasync(file)
-
-    return step
-
-
 def fdatasync(arguments: Arguments) -> Step:
     """Overwrite a block inside a file that is already as long as it will be, and make it durable."""
     block, places, turn = block_of(arguments), 16384, 0
@@ -142,7 +130,7 @@ STEPS: dict[str, Callable[[Arguments], Step]] = {
     "etcd-lock": etcd_lock,
     "redis-lock": redis_lock,
     "flock": flock,
-    "group-commit": group_commit,
+    "group-commit": appender,
     "fdatasync": fdatasync,
     "loopback": loopback,
 }

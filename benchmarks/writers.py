@@ -28,10 +28,8 @@ from threading import BrokenBarrierError
 from typing import Any, NamedTuple
 
 import votesync
-from benchmarks import machine
-from benchmarks.compare import say
 from benchmarks.procs import BenchmarkError, Processes
-from benchmarks.store import Result
+from benchmarks.store import Result, say
 from benchmarks.systems.base import MEMBERS
 from votesync_cli import Cluster
 
@@ -238,14 +236,18 @@ WAYS = (
     Way("`flock`, append", "what the kernel wrote back", _file, _locked(synced=False), _text),
     Way("`flock`, append, `fdatasync`", "all", _file, _locked(synced=True), _text),
     Way(
-        "`QueueListener`", "what the kernel wrote back", _queue, lambda at: _logged(QueueHandler(at.queue)),
-        lambda at: _text(at.path), _Listener.finish,
+        "`QueueListener`",
+        "what the kernel wrote back",
+        _queue,
+        lambda at: _logged(QueueHandler(at.queue)),
+        lambda at: _text(at.path),
+        _Listener.finish,
     ),
     Way("Redis list, `appendfsync everysec`", SECOND, _redis("everysec"), _pushed, _listed, needs="redis-server"),
     Way("Redis list, `appendfsync always`", "all", _redis("always"), _pushed, _listed, needs="redis-server"),
     Way("SQLite, WAL, `synchronous=NORMAL`", "up to the last checkpoint", _database, _inserted("NORMAL"), _rows),
     Way("SQLite, WAL, `synchronous=FULL`", "all", _database, _inserted("FULL"), _rows),
-)  # fmt: skip
+)
 
 
 # --- measuring ---
@@ -253,7 +255,7 @@ WAYS = (
 
 def writers(directory: Path, lines: int, repetitions: int, ways: Iterable[Way] = WAYS) -> Result:
     """All ways in turn, so that a slow phase of the machine affects all alike."""
-    about, found = machine.describe(directory), {way.title: (way, list[Run](), list[Run]()) for way in ways}
+    found = {way.title: (way, list[Run](), list[Run]()) for way in ways}
     missing = [way.title for way in ways if way.needs is not None and shutil.which(way.needs) is None]
     for _ in range(repetitions):
         for title, (way, calm, deadly) in found.items():
@@ -274,7 +276,7 @@ def writers(directory: Path, lines: int, repetitions: int, ways: Iterable[Way] =
         for title, (way, calm, deadly) in found.items()
         if title not in missing
     ]
-    return {"machine": about, "writers": WRITERS, "facts": facts, "missing": missing}
+    return {"writers": WRITERS, "facts": facts, "missing": missing}
 
 
 def _lost(one: Run, numbers: Iterable[int]) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from benchmarks.systems.base import System
 from benchmarks.systems.etcd import EtcdLock, EtcdPuts
-from benchmarks.systems.limits import Fdatasync, Flock, GroupCommit, Loopback
+from benchmarks.systems.limits import LIMITS
 from benchmarks.systems.pysyncobj import PySyncObj
 from benchmarks.systems.redis import RedisLock
 from benchmarks.systems.votesync import Votesync
@@ -19,10 +19,5 @@ ALL: tuple[System, ...] = (
     PySyncObj(batching=True, synced=False),
     PySyncObj(batching=False, synced=False),
     RedisLock(),
-    Flock(),
-    GroupCommit(1),
-    GroupCommit(5),
-    GroupCommit(256),
-    Fdatasync(),
-    Loopback(),
+    *LIMITS,
 )

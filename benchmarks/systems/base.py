@@ -6,7 +6,7 @@ import contextlib
 import json
 import subprocess
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -38,14 +38,7 @@ class Span(NamedTuple):
     size: int
 
 
-class Running(Protocol):
-    """A system whose members run."""
-
-    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """Let clients work; what `measurement` makes of it.
-
-        Raises: BenchmarkError.
-        """
+Measure = Callable[[Mode, Span], dict[str, Any]]  # lets clients work; returns a `measurement`
 
 
 class System(Protocol):
@@ -69,7 +62,7 @@ class System(Protocol):
     def settings(self) -> Mapping[str, str]:
         """How it was set, and its version."""
 
-    def running(self, directory: Path) -> contextlib.AbstractContextManager[Running]:
+    def running(self, directory: Path) -> contextlib.AbstractContextManager[Measure]:
         """Start the members in a directory that does not exist yet; leaving the context ends them."""
 
 
@@ -137,6 +130,18 @@ def run_workers(kind: str, each: Sequence[Mapping[str, Any]], span: Span) -> lis
         for arguments in each
     ]
     return collect(started, START_S + span.warm_up + span.seconds + 20)
+
+
+def workers(kind: str, directory: Path, ports: Sequence[int] = (0,), members: Processes | None = None, **more: int) -> Measure:
+    """Measures clients of a kind of `benchmarks.workers`, which share a file; client i speaks to port i."""
+
+    def measure(mode: Mode, span: Span) -> dict[str, Any]:
+        meter = members and Meter(members)
+        shared = {"file": str(directory / "output.txt"), **more}
+        each = [{**shared, "port": ports[client % len(ports)], "client": client} for client in range(mode.clients)]
+        return measurement(run_workers(kind, each, span), meter)
+
+    return measure
 
 
 def collect(started: Sequence[subprocess.Popen[bytes]], seconds: float) -> list[dict[str, Any]]:

@@ -11,13 +11,14 @@ import contextlib
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from benchmarks.blocking import Caller
 from benchmarks.grpc_wire import field_bytes
 from benchmarks.procs import Processes, free_ports, processes, python
-from benchmarks.systems.base import ALONE, CLOSED, MEMBERS, PIPELINED, Meter, Mode, Span, collect, measurement, run_workers
+from benchmarks.systems.base import ALONE, CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement, workers
 from node_runtime.client.bench_lanes import WireError
 
 _FORMED_S = 30.0
@@ -35,11 +36,18 @@ def cluster(directory: Path) -> Iterator[tuple[Processes, list[int]]]:
         for member in range(MEMBERS):
             client, peer = (f"http://127.0.0.1:{ports[member]}" for ports in (clients, peers))
             options = {
-                "name": f"m{member}", "data-dir": f"data{member}", "log-level": "error", "logger": "zap",
-                "listen-client-urls": client, "advertise-client-urls": client,
-                "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
-                "initial-cluster": everybody, "initial-cluster-state": "new", "initial-cluster-token": "bench",
-            }  # fmt: skip
+                "name": f"m{member}",
+                "data-dir": f"data{member}",
+                "log-level": "error",
+                "logger": "zap",
+                "listen-client-urls": client,
+                "advertise-client-urls": client,
+                "listen-peer-urls": peer,
+                "initial-advertise-peer-urls": peer,
+                "initial-cluster": everybody,
+                "initial-cluster-state": "new",
+                "initial-cluster-token": "bench",
+            }
             group.start(f"etcd{member}", ["etcd", *(f"--{name}={value}" for name, value in options.items())])
         for port in clients:
             group.wait_until(lambda port=port: _takes_puts(port), _FORMED_S, "an etcd cluster that takes puts")  # type: ignore[misc]  # bound at once
@@ -73,25 +81,20 @@ class EtcdPuts(_Etcd):
     modes = (CLOSED, PIPELINED)
 
     @contextlib.contextmanager
-    def running(self, directory: Path) -> Iterator[_RunningPuts]:
+    def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
         with cluster(directory) as (group, ports):
-            yield _RunningPuts(group, ports)
+            yield partial(_measure_puts, group, ports)
 
 
-class _RunningPuts:
-    def __init__(self, group: Processes, ports: list[int]) -> None:
-        self._group = group
-        self._ports = ports
-
-    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """See `Running`: one process for all clients, as etcd's own benchmark has."""
-        meter = Meter(self._group)
-        words = [f"--{name}={value}" for name, value in zip(Span._fields, span, strict=True)]
-        nodes = [f"--port={self._ports[client % MEMBERS]}" for client in range(mode.clients)]
-        command = python("-m", "benchmarks.put_load", f"--in-flight={mode.in_flight}", f"--name={mode.name}", *words, *nodes)
-        load = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        return measurement(collect([load], span.seconds + span.warm_up + 20), meter)
+def _measure_puts(group: Processes, ports: list[int], mode: Mode, span: Span) -> dict[str, Any]:
+    """One process for all clients, as etcd's own benchmark has."""
+    meter = Meter(group)
+    words = [f"--{name}={value}" for name, value in zip(Span._fields, span, strict=True)]
+    nodes = [f"--port={ports[client % MEMBERS]}" for client in range(mode.clients)]
+    command = python("-m", "benchmarks.put_load", f"--in-flight={mode.in_flight}", f"--name={mode.name}", *words, *nodes)
+    load = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    return measurement(collect([load], span.seconds + span.warm_up + 20), meter)
 
 
 class EtcdLock(_Etcd):
@@ -102,20 +105,7 @@ class EtcdLock(_Etcd):
     modes = (CLOSED, ALONE)
 
     @contextlib.contextmanager
-    def running(self, directory: Path) -> Iterator[_RunningLock]:
+    def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
         with cluster(directory) as (group, ports):
-            yield _RunningLock(group, ports)
-
-
-class _RunningLock:
-    def __init__(self, group: Processes, ports: list[int]) -> None:
-        self._group = group
-        self._ports = ports
-
-    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """See `Running`."""
-        meter = Meter(self._group)
-        file = str(self._group.directory / "output.txt")
-        each = [{"port": self._ports[client % MEMBERS], "file": file, "client": client} for client in range(mode.clients)]
-        return measurement(run_workers("etcd-lock", each, span), meter)
+            yield workers("etcd-lock", directory, ports, group)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.procs import BenchmarkError, Processes, child_environment, free_ports, processes, python
-from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Meter, Mode, Span, measurement
+from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, measurement
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.messages import NodeId
 
@@ -49,10 +49,10 @@ class PySyncObj:
         return {"version": version, "members": str(MEMBERS), "options": options, "fsync": fsync}
 
     @contextlib.contextmanager
-    def running(self, directory: Path) -> Iterator[_Running]:
+    def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
         with processes(directory) as group:
-            yield _Running(group, {"batching": self._batching, "synced": self._synced})
+            yield _Running(group, {"batching": self._batching, "synced": self._synced}).measure
 
 
 class _Running:
@@ -62,7 +62,7 @@ class _Running:
         self._options = options
 
     def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """See `Running`."""
+        """See `Measure`."""
         if not self._members:
             self._form(span.size)
         meter = Meter(self._group)

@@ -7,10 +7,9 @@ import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
 
-from benchmarks.procs import Processes, answers, free_ports, processes
-from benchmarks.systems.base import CLOSED, Meter, Mode, Span, measurement, run_workers
+from benchmarks.procs import answers, free_ports, processes
+from benchmarks.systems.base import CLOSED, Measure, workers
 
 
 class RedisLock:
@@ -31,7 +30,7 @@ class RedisLock:
         return {"version": version, "members": "1", "options": "appendonly yes, appendfsync always"}
 
     @contextlib.contextmanager
-    def running(self, directory: Path) -> Iterator[_Running]:
+    def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
         (port,) = free_ports(1)
         with processes(directory) as group:
@@ -39,17 +38,4 @@ class RedisLock:
             words = [word for name, value in options.items() for word in (f"--{name}", value)]
             group.start("redis", ["redis-server", *words])
             group.wait_until(lambda: answers(port), 10.0, "a Redis that listens")
-            yield _Running(group, port)
-
-
-class _Running:
-    def __init__(self, group: Processes, port: int) -> None:
-        self._group = group
-        self._port = port
-
-    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """See `Running`."""
-        meter = Meter(self._group)
-        file = str(self._group.directory / "output.txt")
-        each = [{"port": self._port, "file": file, "client": client} for client in range(mode.clients)]
-        return measurement(run_workers("redis-lock", each, span), meter)
+            yield workers("redis-lock", directory, [port], group)

@@ -4,29 +4,32 @@ from __future__ import annotations
 
 import contextlib
 import importlib.util
+import json
+import socket
 import subprocess
+import tempfile
+import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from benchmarks.procs import Processes, child_environment, free_ports, processes, python
-from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Meter, Mode, Span, collect, measurement
+from benchmarks.procs import Processes, child_environment, free_ports, python
+from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement
 from node_runtime.net import control
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import NodeId, Policy
 
 _FORMED_S = 60.0
-SETTINGS: Mapping[str, Mapping[str, str]] = {"turns": {}, "winner": {}}  # what differs from the defaults
 
 
 @dataclass(slots=True)
-class Cluster:
+class BareCluster:
     """Nodes that run, and where they are."""
 
     group: Processes
     configs: dict[int, NodeConfig]
-    environments: dict[int, dict[str, str]] = field(default_factory=dict)
+    environments: dict[int, dict[str, str]]
 
     @property
     def ports(self) -> list[int]:
@@ -61,32 +64,46 @@ class Cluster:
             return control.ask(self.configs[node].data_dir, {"op": "status"}, 2.0)
         return {}
 
-    def load(self, mode: Mode, span: Span, processes_: int = 1) -> list[dict[str, Any]]:
-        """Let clients work, spread over so many processes; what they report.
+    def load(self, mode: Mode, span: Span, nodes: Sequence[int] = ()) -> dict[str, Any]:
+        """Let the clients of `votesync bench` work, at these nodes or at all; their report.
 
         Raises: BenchmarkError.
         """
-        many = min(processes_, mode.clients)
-        started = []
-        for place in range(many):
-            clients = [client for client in range(mode.clients) if client % many == place]
-            spread = clients[: len(self.ports)]  # further clients begin with the first of these again
-            nodes = [f"--node=127.0.0.1:{self.ports[client % len(self.ports)]}" for client in spread]
-            words = ["--clients", str(len(clients)), "--in-flight", str(mode.in_flight), "--size", str(span.size)]
-            words += ["--for", str(span.seconds), "--warm-up", str(span.warm_up), *nodes]
-            command = python("-m", "node_runtime", "bench", *words)
-            pipe = subprocess.PIPE
-            started.append(subprocess.Popen(command, stdout=pipe, stderr=pipe, env=child_environment()))
-        return collect(started, span.warm_up + span.seconds + 20)
+        words = [f"--node=127.0.0.1:{self.ports[node]}" for node in nodes or self.configs]
+        words += ["--clients", str(mode.clients), "--in-flight", str(mode.in_flight), "--size", str(span.size)]
+        command = python("-m", "node_runtime", "bench", "--for", str(span.seconds), "--warm-up", str(span.warm_up), *words)
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=child_environment())
+        return collect([process], span.warm_up + span.seconds + 60)[0]
+
+    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
+        """See `Measure`."""
+        meter = Meter(self.group)
+        return measurement([self.load(mode, span)], meter)
+
+    def restart(self, node: int) -> float:
+        """Stop a node and start it again; seconds from its start until it has all that is decided and can decide."""
+        process = self.group.running[f"node{node}"]
+        process.terminate()
+        process.wait(60)
+        wanted = max(self.status(other).get("decided", 0) for other in self.configs if other != node)
+        began = time.monotonic()
+        self.start(node)
+
+        def is_back() -> bool:
+            status = self.status(node)
+            return bool(status.get("healthy")) and status["decided"] >= wanted
+
+        self.group.wait_until(is_back, 900.0, "a node that is back")
+        return time.monotonic() - began
 
 
 @contextlib.contextmanager
-def cluster(directory: Path, nodes: int, writer: str, tunables: Mapping[str, str] | None = None) -> Iterator[Cluster]:
-    """A formed cluster; leaving the context ends it.
+def formed(directory: Path, nodes: int, writer: str, *, faults: bool = False) -> Iterator[BareCluster]:
+    """A formed cluster in a temporary directory below this one; leaving the context ends it.
 
     Raises: BenchmarkError.
     """
-    with prepared(directory, nodes, writer, tunables) as made:
+    with prepared(directory, nodes, writer, faults=faults) as made:
         for node in made.configs:
             made.start(node)
         made.form()
@@ -94,16 +111,28 @@ def cluster(directory: Path, nodes: int, writer: str, tunables: Mapping[str, str
 
 
 @contextlib.contextmanager
-def prepared(directory: Path, nodes: int, writer: str, tunables: Mapping[str, str] | None = None) -> Iterator[Cluster]:
-    """A cluster of which nothing runs yet; leaving the context ends what was started."""
-    with processes(directory) as group:
-        made = Cluster(group, _configs(directory, nodes, writer))
-        for node, config in made.configs.items():
-            made.environments[node] = {**config.to_env(), **(tunables or {})}
-        yield made
+def prepared(directory: Path, nodes: int, writer: str, *, faults: bool = False) -> Iterator[BareCluster]:
+    """The same, but nothing runs yet."""
+    with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place, Processes(Path(place)) as group:
+        configs = _configs(Path(place), nodes, writer, faults=faults)
+        yield BareCluster(group, configs, {node: config.to_env() for node, config in configs.items()})
 
 
-def _configs(directory: Path, nodes: int, writer: str) -> dict[int, NodeConfig]:
+@contextlib.contextmanager
+def conversation(port: int) -> Iterator[Any]:
+    """With a node: a line there, a reply back."""
+    with socket.create_connection(("127.0.0.1", port), timeout=30.0) as link, link.makefile("rwb") as file:
+
+        def ask(line: str) -> dict[str, Any]:
+            file.write(line.encode() + b"\n")
+            file.flush()
+            reply: dict[str, Any] = json.loads(file.readline())
+            return reply
+
+        yield ask
+
+
+def _configs(directory: Path, nodes: int, writer: str, *, faults: bool) -> dict[int, NodeConfig]:
     ports = free_ports(2 * nodes)
     peers = {NodeId(node): Address("127.0.0.1", ports[nodes + node]) for node in range(nodes)}
     made = {}
@@ -117,7 +146,7 @@ def _configs(directory: Path, nodes: int, writer: str) -> dict[int, NodeConfig]:
             shared_dir=str(directory / "shared_data"),
             data_dir=str(directory / "data" / f"node{node}"),
             policy=Policy[writer.upper()],
-            faults_allowed=False,
+            faults_allowed=faults,
         )
         made[int(node)] = config
         Path(config.data_dir).mkdir(parents=True)
@@ -130,12 +159,10 @@ class Votesync:
 
     modes = (CLOSED, PIPELINED)
 
-    def __init__(self, writer: str, tunables: Mapping[str, str] | None = None, load_processes: Sequence[int] = (1, 1)) -> None:
+    def __init__(self, writer: str) -> None:
         self.name = f"votesync-{writer}"
         self.title = f"votesync, writer = {writer}"
         self._writer = writer
-        self._tunables = SETTINGS[writer] if tunables is None else tunables
-        self._load_processes = dict(zip((CLOSED.name, PIPELINED.name), load_processes, strict=True))
 
     def missing(self) -> str | None:
         """It is here."""
@@ -143,23 +170,11 @@ class Votesync:
 
     def settings(self) -> Mapping[str, str]:
         """Defaults but for what is named."""
-        told = " ".join(f"{name}={value}" for name, value in self._tunables.items()) or "defaults"
         loop = "uvloop" if importlib.util.find_spec("uvloop") else "asyncio"
-        return {"members": str(MEMBERS), "options": f"WRITER={self._writer}, {told}", "loop": loop}
+        return {"members": str(MEMBERS), "options": f"WRITER={self._writer}, defaults", "loop": loop}
 
     @contextlib.contextmanager
-    def running(self, directory: Path) -> Iterator[_Running]:
+    def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
-        with cluster(directory, MEMBERS, self._writer, self._tunables) as made:
-            yield _Running(made, self._load_processes)
-
-
-class _Running:
-    def __init__(self, made: Cluster, load_processes: Mapping[str, int]) -> None:
-        self._cluster = made
-        self._load_processes = load_processes
-
-    def measure(self, mode: Mode, span: Span) -> dict[str, Any]:
-        """See `Running`."""
-        meter = Meter(self._cluster.group)
-        return measurement(self._cluster.load(mode, span, self._load_processes[mode.name]), meter)
+        with formed(directory.parent, MEMBERS, self._writer) as made:
+            yield made.measure

@@ -119,6 +119,7 @@ def test_every_part_of_the_pages_has_its_place() -> None:
     pages = {title: (report.DOCS / title).read_text("utf-8") for title in report.PAGES}
     for title, page in pages.items():
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(report.PAGES[title])
+        assert [name for name in report.PAGES[title] if report.part(name) not in page] == [], "python -m benchmarks report"
     assert sorted(name for names in report.PAGES.values() for name in names) == sorted(tables.RENDERERS)
     page = pages["PERFORMANCE.md"]
     filled = report.placed(page, "idle", "a \\1 table")
