@@ -67,20 +67,24 @@ GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": report.PAGE
 
 def parser() -> argparse.ArgumentParser:
     """The options; those that a benchmark has no use for are not looked at."""
-    made = argparse.ArgumentParser(prog="python -m benchmarks", description="Measure votesync, and others beside it.")
-    made.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes the better part of an hour")
-    made.add_argument("--dir", type=Path, default=Path(tempfile.gettempdir()), help="where files go: on a disk, not in memory")
-    made.add_argument("--seconds", type=float, help="of each measurement")
-    made.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
-    made.add_argument("--repetitions", type=int, help="of each measurement (default: 3; up 5; failover, handover, top 20)")
-    made.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    made.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one")
-    made.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
-    made.add_argument("--messages", type=int, default=10_000_000, help="long-log: how long the log gets")
-    made.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
-    made.add_argument("--full", action="store_true", help="bounds: all of it, which takes hours, instead of a few minutes")
-    made.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
-    return made
+    options = argparse.ArgumentParser(prog="python -m benchmarks", description="Measure votesync, and others beside it.")
+    options.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes the better part of an hour")
+    options.add_argument(
+        "--dir", type=Path, default=Path(tempfile.gettempdir()), help="where files go: on a disk, not in memory"
+    )
+    options.add_argument("--seconds", type=float, help="of each measurement")
+    options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
+    options.add_argument("--repetitions", type=int, help="of each measurement (default: 3; up 5; failover, handover, top 20)")
+    options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
+    options.add_argument(
+        "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"
+    )
+    options.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
+    options.add_argument("--messages", type=int, default=10_000_000, help="long-log: how long the log gets")
+    options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
+    options.add_argument("--full", action="store_true", help="bounds: all of it, which takes hours, instead of a few minutes")
+    options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
+    return options
 
 
 def measure(names: Sequence[str], options: argparse.Namespace, runs: Mapping[str, Run] = RUNS) -> list[str]:

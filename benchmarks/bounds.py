@@ -190,14 +190,14 @@ def _send(port: int, sessions: Iterable[int]) -> None:
             reply = replies.readline()
             waiting -= 1
             if not reply.startswith(b'{"ok":true'):
-                said = json.loads(reply or b"{}")
-                if not said.get("retry"):
-                    raise BenchmarkError(f"a message was refused: {said}")
-                again.append(int(said["session"]))
+                refusal = json.loads(reply or b"{}")
+                if not refusal.get("retry"):
+                    raise BenchmarkError(f"a message was refused: {refusal}")
+                again.append(int(refusal["session"]))
 
 
 def _peak(pid: int) -> float:
     """The most memory that a process has had so far, MiB."""
-    found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())
-    assert found is not None
-    return int(found[1]) / 1024
+    match = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())
+    assert match is not None
+    return int(match[1]) / 1024

@@ -22,18 +22,18 @@ def compare(directory: Path, span: Span, repetitions: int, only: Sequence[str] =
     kind = machine.file_system(directory)
     if kind in machine.MEMORY_ONLY:
         say(f"The files would lie on {kind}, which makes nothing durable. Name a directory on a disk: --dir")
-    chosen = [system for system in ALL if not only or any(system.name.startswith(name) for name in only)]
-    missing = {system.name: why for system in chosen if (why := system.missing()) is not None}
+    selected = [system for system in ALL if not only or any(system.name.startswith(name) for name in only)]
+    missing = {system.name: why for system in selected if (why := system.missing()) is not None}
     for name, why in missing.items():
         say(f"{name} is left out: {why}.")
-    present = [system for system in chosen if system.name not in missing]
-    found: list[dict[str, Any]] = []
+    present = [system for system in selected if system.name not in missing]
+    measured: list[dict[str, Any]] = []
     failures: list[dict[str, str]] = []
     for repetition in range(repetitions):
-        found.append({})
+        measured.append({})
         for system in present:
             try:
-                found[-1][system.name] = _measure(system, directory, span, f"{repetition + 1}/{repetitions}")
+                measured[-1][system.name] = _measure(system, directory, span, f"{repetition + 1}/{repetitions}")
             except BenchmarkError as error:
                 say(f"{system.name}: {error}")
                 failures.append({"system": system.name, "repetition": str(repetition + 1), "why": str(error)})
@@ -42,7 +42,7 @@ def compare(directory: Path, span: Span, repetitions: int, only: Sequence[str] =
         "systems": {system.name: {"title": system.title, "settings": dict(system.settings())} for system in present},
         "missing": {name: {"title": _title(name), "why": why} for name, why in missing.items()},
         "failures": failures,
-        "repetitions": found,
+        "repetitions": measured,
     }
 
 
@@ -61,8 +61,8 @@ def _measure(system: System, directory: Path, span: Span, turn: str) -> dict[str
         with system.running(place / "run") as measure:
             for mode in system.modes:
                 modes[mode.name] = measure(mode, span)
-                told = modes[mode.name]
-                say(f"{turn} {system.name:<20} {mode.name:<10} {short(told['rate']):>8} msg/s  p50 {told['p50_us']} µs")
+                figures = modes[mode.name]
+                say(f"{turn} {system.name:<20} {mode.name:<10} {short(figures['rate']):>8} msg/s  p50 {figures['p50_us']} µs")
         return modes
     finally:
         shutil.rmtree(place, ignore_errors=True)

@@ -57,14 +57,12 @@ def _curve(
     grows: str, heads: tuple[str, str], points: Iterable[Point], directory: Path, span: Span, repetitions: int
 ) -> Result:
     """Measure each point for both kinds of writer; repetitions are the outer loop."""
-    found: dict[tuple[int, str], dict[str, Any]] = {}
+    rows: dict[tuple[int, str], dict[str, Any]] = {}
     many = list(points)
     for repetition in range(repetitions):
         for point in many:
             for writer in WRITERS:
-                row = found.setdefault(
-                    (point.at, writer), {"at": point.at, "writer": writer, "repetitions": [], "rss_mib": 0.0}
-                )
+                row = rows.setdefault((point.at, writer), {"at": point.at, "writer": writer, "repetitions": [], "rss_mib": 0.0})
                 try:
                     measured, rss = _point(point, writer, directory, span)
                 except BenchmarkError as error:  # one repetition less of this point
@@ -72,40 +70,40 @@ def _curve(
                     continue
                 row["repetitions"].append(measured)
                 row["rss_mib"] = max(row["rss_mib"], round(rss / MIB, 1))
-                told = "  ".join(f"{mode} {short(one['rate'])} msg/s" for mode, one in measured.items())
-                say(f"{repetition + 1}/{repetitions} {grows} {point.at} {writer}: {told}")
-    return {"span": span._asdict(), "grows": grows, "heads": heads, "points": list(found.values())}
+                rates = "  ".join(f"{mode} {short(one['rate'])} msg/s" for mode, one in measured.items())
+                say(f"{repetition + 1}/{repetitions} {grows} {point.at} {writer}: {rates}")
+    return {"span": span._asdict(), "grows": grows, "heads": heads, "points": list(rows.values())}
 
 
 def _point(point: Point, writer: str, directory: Path, span: Span) -> tuple[dict[str, Any], int]:
-    with formed(directory, point.nodes, writer) as made:
-        measured = {mode.name: made.measure(mode, span._replace(size=point.size)) for mode in point.modes}
-        return measured, max(made.group.rss())
+    with formed(directory, point.nodes, writer) as cluster:
+        measured = {mode.name: cluster.measure(mode, span._replace(size=point.size)) for mode in point.modes}
+        return measured, max(cluster.group.rss())
 
 
 def long_log(directory: Path, messages: int, writer: str = "winner") -> Result:
     """Fill a log up to so many messages; at each mark the memory of the nodes, and how long a restart takes."""
     points: list[dict[str, Any]] = []
     acked, busy = 0, 0.0
-    with formed(directory, MEMBERS, writer) as made:
+    with formed(directory, MEMBERS, writer) as cluster:
         for mark in [*(mark for mark in MARKS if mark < messages), messages]:
             if points and acked >= mark:
                 continue  # the last piece went beyond this mark too
             while acked < mark:
                 began = time.monotonic()
-                acked += made.load(PIPELINED, Span(CHUNK_S if acked else 2.0, 0.0, 16))["acked"]
+                acked += cluster.load(PIPELINED, Span(CHUNK_S if acked else 2.0, 0.0, 16))["acked"]
                 busy += time.monotonic() - began
-            points.append(_mark(made, acked, acked / busy))
+            points.append(_mark(cluster, acked, acked / busy))
             say(f"{acked:,} messages: {points[-1]}")
     return {"writer": writer, "points": points}
 
 
-def _mark(made: BareCluster, acked: int, rate: float) -> dict[str, Any]:
+def _mark(cluster: BareCluster, acked: int, rate: float) -> dict[str, Any]:
     """Memory and sizes as they are, then a follower is ended and started again."""
-    leader = made.leader()
-    follower = next(node for node in made.configs if node != leader)
-    rss = dict(zip(made.group.running, made.group.rss(), strict=True))
-    config = made.configs[follower]
+    leader = cluster.leader()
+    follower = next(node for node in cluster.configs if node != leader)
+    rss = dict(zip(cluster.group.running, cluster.group.rss(), strict=True))
+    config = cluster.configs[follower]
     point = {
         "messages": acked,
         "rate": round(rate, 1),
@@ -114,7 +112,7 @@ def _mark(made: BareCluster, acked: int, rate: float) -> dict[str, Any]:
         "leader_rss_mib": round(rss[f"node{leader}"] / MIB, 1),
         "greatest_rss_mib": round(max(rss.values()) / MIB, 1),
     }
-    return {**point, "restart_s": round(made.restart(follower), 2)}
+    return {**point, "restart_s": round(cluster.restart(follower), 2)}
 
 
 CURVES: Mapping[str, Callable[[Path, Span, int], Result]] = {"nodes": nodes, "sizes": sizes, "sessions": sessions}

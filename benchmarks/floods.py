@@ -124,16 +124,16 @@ class Flooder:
 def attack(name: str, ports: Sequence[int]) -> None:
     """Flood these ports from one line on stdin to the next, until stdin ends."""
     os.nice(19)
-    chosen = list(FLOODS.values()) if name == MIXTURE else [FLOODS[name]]
+    makers = list(FLOODS.values()) if name == MIXTURE else [FLOODS[name]]
     with selectors.DefaultSelector() as selector:
         selector.register(sys.stdin, selectors.EVENT_READ)
         while os.read(sys.stdin.fileno(), 1):
             flooders = [
-                Flooder(ports[number % len(ports)], chosen[number // len(ports) % len(chosen)], selector)
+                Flooder(ports[number % len(ports)], makers[number // len(ports) % len(makers)], selector)
                 for number in range(CONNECTIONS)
             ]
-            while sys.stdin.fileno() not in (found := {key.fd: (key, events) for key, events in selector.select()}):
-                for key, events in found.values():
+            while sys.stdin.fileno() not in (ready := {key.fd: (key, events) for key, events in selector.select()}):
+                for key, events in ready.values():
                     key.data.attend(events)
             os.read(sys.stdin.fileno(), 1)
             for flooder in flooders:
@@ -184,12 +184,15 @@ def _measure(directory: Path, name: str, flooded_nodes: int, seconds: float, rep
     """
     calm, flooded = Histogram(), Histogram()
     honest = Mode("closed", NODES, 1), Span(seconds, _SETTLE_S, len(_TEXT))
-    with formed(directory, NODES, "turns") as made, contextlib.closing(Attacker(name, made.ports[:flooded_nodes])) as attacker:
+    with (
+        formed(directory, NODES, "turns") as cluster,
+        contextlib.closing(Attacker(name, cluster.ports[:flooded_nodes])) as attacker,
+    ):
         for _ in range(repetitions):
-            calm.merge(made.load(*honest)["histogram"])
+            calm.merge(cluster.load(*honest)["histogram"])
             with attacker.at_work():
-                flooded.merge(made.load(*honest)["histogram"])
-        made.group.check()
+                flooded.merge(cluster.load(*honest)["histogram"])
+        cluster.group.check()
     return {"kept": round(flooded.total / calm.total, 3), "p99_us": [calm.quantile(0.99), flooded.quantile(0.99)]}
 
 

@@ -43,18 +43,18 @@ def fields(data: bytes) -> dict[int, int | bytes]:
 
     Raises: WireError.
     """
-    found: dict[int, int | bytes] = {}
+    values: dict[int, int | bytes] = {}
     place = 0
     while place < len(data):
         key, place = _varint_at(data, place)
         if key & 7 == 0:
-            found[key >> 3], place = _varint_at(data, place)
+            values[key >> 3], place = _varint_at(data, place)
         elif key & 7 == 2:
             length, place = _varint_at(data, place)
-            found[key >> 3], place = data[place : place + length], place + length
+            values[key >> 3], place = data[place : place + length], place + length
         else:
             raise WireError("a field of an unknown kind")
-    return found
+    return values
 
 
 def _varint_at(data: bytes, place: int) -> tuple[int, int]:

@@ -34,14 +34,14 @@ def describe(directory: Path) -> dict[str, Any]:
 
 def file_system(directory: Path) -> str:
     """The type of the file system that holds a directory: ext4, tmpfs …"""
-    found, longest = "?", -1
+    file_system_type, longest = "?", -1
     place = str(directory.resolve())
     for line in Path("/proc/mounts").read_text().splitlines():
         _, mount, kind, *_ = line.split()
         inside = place == mount or place.startswith(mount.rstrip("/") + "/")
         if inside and len(mount) >= longest:
-            found, longest = kind, len(mount)
-    return found
+            file_system_type, longest = kind, len(mount)
+    return file_system_type
 
 
 def _processor() -> str:
@@ -60,5 +60,5 @@ def _version(package: str) -> str | None:
 
 
 def _commit() -> str | None:
-    said = subprocess.run(["git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
-    return said.stdout.strip() or None
+    git = subprocess.run(["git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
+    return git.stdout.strip() or None

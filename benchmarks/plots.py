@@ -47,8 +47,8 @@ def _curve(result: Result, left: Axes, right: Axes) -> None:
             color, mark = LOOKS[writer]
             medians = [Medians([{"it": one} for one in point["repetitions"]]) for point in points]
             for axes, figure, scale in ((left, "rate", 1.0), (right, "p50_us", 1e-3)):
-                found = [one.of("it", mode, figure) for one in medians]
-                seen = [(point["at"], one) for point, one in zip(points, found, strict=True) if one is not None]
+                spreads = [one.of("it", mode, figure) for one in medians]
+                seen = [(point["at"], one) for point, one in zip(points, spreads, strict=True) if one is not None]
                 xs, ys = [at for at, _ in seen], [one.median * scale for _, one in seen]
                 errors = [
                     [(one.median - one.least) * scale for _, one in seen],
@@ -82,7 +82,7 @@ def _compare(result: Result, left: Axes, right: Axes) -> None:
     medians = Medians(result["repetitions"])
     for axes, mode in ((left, "closed"), (right, "pipelined")):
         rows = [(name, medians.of(name, mode)) for name in result["systems"]]
-        shown = [(name, found.median) for name, found in rows if found is not None][::-1]
+        shown = [(name, rates.median) for name, rates in rows if rates is not None][::-1]
         colors = [LOOKS[name.partition("-")[2]][0] if name.startswith("votesync") else "#999999" for name, _ in shown]
         bars = axes.barh([name for name, _ in shown], [rate for _, rate in shown], color=colors)
         axes.bar_label(bars, [f"{rate:,.0f}" for _, rate in shown], padding=3, fontsize=7)

@@ -41,7 +41,7 @@ class Processes:
         """
         with open(self.directory / f"{name}.log", "ab") as log:
             try:
-                made = subprocess.Popen(
+                process = subprocess.Popen(
                     list(command),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
@@ -51,8 +51,8 @@ class Processes:
                 )
             except OSError as error:
                 raise BenchmarkError(f"{command[0]} cannot be started: {error.strerror}") from None
-        self.running[name] = made
-        return made
+        self.running[name] = process
+        return process
 
     def stop(self) -> None:
         """SIGTERM to each, and SIGKILL to what is still there after ten seconds."""
@@ -73,8 +73,10 @@ class Processes:
         for name, process in self.running.items():
             if process.poll() is not None:
                 log = self.directory / f"{name}.log"
-                said = log.read_text(errors="replace").strip().splitlines() if log.exists() else []
-                raise BenchmarkError(f"{name} ended with {process.returncode}: {said[-1] if said else 'it said nothing'}")
+                log_lines = log.read_text(errors="replace").strip().splitlines() if log.exists() else []
+                raise BenchmarkError(
+                    f"{name} ended with {process.returncode}: {log_lines[-1] if log_lines else 'it said nothing'}"
+                )
 
     def wait_until(self, holds: Callable[[], bool], seconds: float, what: str) -> None:
         """Wait for a condition.
@@ -98,8 +100,8 @@ class Processes:
 
     def written(self) -> int | None:
         """Bytes that they have sent to the disk so far; None where the kernel does not tell."""
-        found = [written_by(pid) for pid in self.pids()]
-        return None if None in found else sum(filter(None, found))
+        sizes = [written_by(pid) for pid in self.pids()]
+        return None if None in sizes else sum(filter(None, sizes))
 
     def rss(self) -> list[int]:
         """Bytes of memory of each, as the kernel counts resident pages."""
@@ -157,5 +159,5 @@ def answers(port: int) -> bool:
 def processes(directory: Path) -> Iterator[Processes]:
     """Processes with a directory of their own."""
     directory.mkdir(parents=True)
-    with Processes(directory) as made:
-        yield made
+    with Processes(directory) as group:
+        yield group

@@ -25,11 +25,11 @@ def main() -> int:
     options = parser.parse_args()
     plan = Plan(len(options.port), options.in_flight, options.size, options.seconds, options.warm_up)
     block = len(native_block(NodeId(0), "bench.0", 1_700_000_000_000_000, "x" * options.size))
-    made = []
+    lanes = []
     for client, port in enumerate(options.port):
         wire = PutWire(f"{options.name}/{client}", f"127.0.0.1:{port}", block)
-        made.append(lambda tally, wire=wire, port=port: Lane(wire, [Address("127.0.0.1", port)], plan.in_flight, tally))
-    load = Load(plan, made, endure=False)
+        lanes.append(lambda tally, wire=wire, port=port: Lane(wire, [Address("127.0.0.1", port)], plan.in_flight, tally))
+    load = Load(plan, lanes, endure=False)
     load.run()
     sys.stdout.write(json.dumps(report(plan, load)) + "\n")
     return 0

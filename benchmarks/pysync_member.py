@@ -98,8 +98,10 @@ class Load:
 
 def main(argument: str) -> int:
     """Be a member until standard input ends."""
-    told: dict[str, Any] = json.loads(argument)
-    log = SharedLog(told["port"], told["others"], told["journal"], batching=told["batching"], synced=told["synced"])
+    settings: dict[str, Any] = json.loads(argument)
+    log = SharedLog(
+        settings["port"], settings["others"], settings["journal"], batching=settings["batching"], synced=settings["synced"]
+    )
     while not log.isReady() or log._getLeader() is None:
         time.sleep(0.02)
     sys.stdout.write("ready\n")
@@ -107,7 +109,7 @@ def main(argument: str) -> int:
     for line in sys.stdin:
         wanted = json.loads(line)
         tally = Tally(wanted["begin"], wanted["begin"] + int(wanted["seconds"] * 1e9))
-        Load(log, wanted["in_flight"], told["text"], tally).run()
+        Load(log, wanted["in_flight"], settings["text"], tally).run()
         rate = tally.latencies.total / wanted["seconds"]
         answer = {"acked": tally.acked, "rate": rate, "cpu_s": 0.0, "histogram": tally.latencies.rows(), "errors": tally.errors}
         sys.stdout.write(json.dumps(answer) + "\n")

@@ -100,8 +100,8 @@ class Profiler:
         code = id(frame.f_code)
         if code not in self._stages:
             name = f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname}"
-            found = [start for start in STAGES if name.startswith(start)]
-            self._stages[code] = STAGES[max(found, key=len)] if found else None
+            prefixes = [start for start in STAGES if name.startswith(start)]
+            self._stages[code] = STAGES[max(prefixes, key=len)] if prefixes else None
         return self._stages[code]
 
 

@@ -77,13 +77,13 @@ def _run(command: Sequence[str], cwd: Path | None = None, codes: Sequence[int] =
     began = time.monotonic()
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, cwd=cwd, env=child_environment())
     assert process.stderr is not None
-    said = process.stderr.read().decode(errors="replace")
+    stderr = process.stderr.read().decode(errors="replace")
     _, status, usage = os.wait4(process.pid, 0)
     took = time.monotonic() - began
     process.stderr.close()
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode not in codes:
-        raise BenchmarkError(f"{command[-2:]} ended with {process.returncode}: {said.strip()[-300:]}")
+        raise BenchmarkError(f"{command[-2:]} ended with {process.returncode}: {stderr.strip()[-300:]}")
     return took, usage.ru_maxrss * 1024 / 1e6
 
 
@@ -128,21 +128,21 @@ def slow_disk(directory: Path, repetitions: int) -> Result:
 
 def _gaps(directory: Path, repetitions: int, fsync_ms: int = 0) -> list[float]:
     gaps = []
-    with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as made:
-        for config in made.configs.values() if fsync_ms else ():
+    with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as cluster:
+        for config in cluster.configs.values() if fsync_ms else ():
             control.ask(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
         for turn in range(repetitions):
-            made.form()
-            gaps.append(_kill_leader(made, turn))
+            cluster.form()
+            gaps.append(_kill_leader(cluster, turn))
     return gaps
 
 
-def _kill_leader(made: BareCluster, turn: int) -> float:
-    leader = made.leader()
-    survivor = (leader + 1) % len(made.configs)
-    with conversation(made.ports[survivor]) as ask:
+def _kill_leader(cluster: BareCluster, turn: int) -> float:
+    leader = cluster.leader()
+    survivor = (leader + 1) % len(cluster.configs)
+    with conversation(cluster.ports[survivor]) as ask:
         ask(f'{{"op":"append","session":"before{turn}","seq":1,"time":1,"message":"x"}}')
-        process = made.group.running[f"node{leader}"]
+        process = cluster.group.running[f"node{leader}"]
         began = time.monotonic()
         process.kill()
         reply = ask(f'{{"op":"append","session":"after{turn}","seq":1,"time":1,"message":"x"}}')
@@ -152,7 +152,7 @@ def _kill_leader(made: BareCluster, turn: int) -> float:
             reply = ask(f'{{"op":"append","session":"after{turn}","seq":1,"time":1,"message":"x"}}')
         took = time.monotonic() - began
     process.wait()
-    made.start(leader)
+    cluster.start(leader)
     return took
 
 
@@ -163,12 +163,12 @@ def idle(directory: Path, seconds: float, repetitions: int) -> Result:
     """Five nodes that nobody talks to: processor time of all, memory of each."""
     percents, memory = [], []
     for _ in range(repetitions):
-        with formed(directory, MEMBERS, "turns") as made:
+        with formed(directory, MEMBERS, "turns") as cluster:
             time.sleep(SETTLE_S)
-            before = made.group.cpu()
+            before = cluster.group.cpu()
             time.sleep(seconds)
-            percents.append(100 * (made.group.cpu() - before) / seconds)
-            memory.append(max(made.group.rss()) / 1e6)
+            percents.append(100 * (cluster.group.cpu() - before) / seconds)
+            memory.append(max(cluster.group.rss()) / 1e6)
     facts = [
         fact("processor time of five idle nodes", "% of one core", percents, IDLE_PERCENT),
         fact("memory of the greatest idle node", "MB", memory, IDLE_RSS_MB),

@@ -39,14 +39,14 @@ def _digits(value: float, digits: int) -> str:
     return f"{value:,.{max(0, digits - whole)}f}"
 
 
-def spread_text(found: Spread | None, scale: float = 1.0) -> str:
+def spread_text(values: Spread | None, scale: float = 1.0) -> str:
     """`5,120 (4,980–5,300)`; one number where there is no spread."""
-    if found is None:
+    if values is None:
         return "–"
-    middle = short(found.median * scale)
-    if found.least == found.most:
+    middle = short(values.median * scale)
+    if values.least == values.most:
         return middle
-    return f"{middle} ({short(found.least * scale)}–{short(found.most * scale)})"
+    return f"{middle} ({short(values.least * scale)}–{short(values.most * scale)})"
 
 
 def table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

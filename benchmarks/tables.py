@@ -52,8 +52,8 @@ def systems(result: Result) -> str:
                 continue
 
             def cell(figure: str, scale: float = 1.0, name: str = name, mode: str = mode) -> str:
-                found = medians.of(name, mode, figure)
-                return short(found.median * scale) if found else "–"
+                values = medians.of(name, mode, figure)
+                return short(values.median * scale) if values else "–"
 
             latencies = [cell("p50_us", 1e-3), cell("p99_us", 1e-3)]
             costs = [cell("members_cpu_us"), cell("clients_cpu_us"), cell("written_bytes")]
@@ -68,9 +68,9 @@ def used_settings(result: Result) -> str:
     """How each system was set."""
     lines = []
     for about in result["systems"].values():
-        told = ", ".join(f"{name}: {value}" for name, value in about["settings"].items())
-        if told:
-            lines.append(f"- {about['title']}: {told}")
+        settings = ", ".join(f"{name}: {value}" for name, value in about["settings"].items())
+        if settings:
+            lines.append(f"- {about['title']}: {settings}")
     span = result["span"]
     lines.append(
         f"- {len(result['repetitions'])} repetitions, interleaved; {span['seconds']:g} s each after {span['warm_up']:g} s of"
@@ -92,8 +92,8 @@ def curve(result: Result) -> str:
         medians = Medians([{"it": repetition} for repetition in point["repetitions"]])
         cells = [f"{point['at']:,}", point["writer"]]
         for mode in ("closed", "pipelined"):
-            found = {figure: medians.of("it", mode, figure) for figure in ("rate", "p50_us", "p99_us", "members_cpu_us")}
-            rate, p50, p99, cpu = (found[figure] for figure in found)
+            spreads = {figure: medians.of("it", mode, figure) for figure in ("rate", "p50_us", "p99_us", "members_cpu_us")}
+            rate, p50, p99, cpu = (spreads[figure] for figure in spreads)
             cells += [spread_text(rate), *(short(one.median / 1e3) if one else "–" for one in (p50, p99))]
             cells += [short(cpu.median) if cpu else "–"]
         cells.append(short(point["rss_mib"]))
@@ -133,13 +133,13 @@ def facts(result: Result) -> str:
     """Named figures with their limits."""
     rows = []
     for fact in result["facts"]:
-        found = spread([float(value) for value in fact["values"]])
+        values = spread([float(value) for value in fact["values"]])
         limit = fact.get("limit")
-        is_met = None if limit is None or found is None else _holds(found.median, limit, fact.get("at_least", False))
+        is_met = None if limit is None or values is None else _holds(values.median, limit, fact.get("at_least", False))
         sign = "≥" if fact.get("at_least") else "≤"
         asked = "–" if limit is None else f"{sign} {limit:g}"
         mark = {True: " ✓", False: " ✗", None: ""}[is_met]
-        rows.append([fact["what"], spread_text(found) + mark, fact["unit"], asked, str(len(fact["values"]))])
+        rows.append([fact["what"], spread_text(values) + mark, fact["unit"], asked, str(len(fact["values"]))])
     notes = "".join(f"\n\n{note}" for note in result.get("notes", ()))
     return machine_line(result) + "\n\n" + table(("what", "median (least–greatest)", "unit", "asked", "measured"), rows) + notes
 
@@ -170,8 +170,8 @@ def writers(result: Result) -> str:
     lost = ("lost, undisturbed", "lost, of the killed one", "lost, of the others", "safe from a power cut")
     columns = ("way", "lines of each", "lines/s", *lost)
     runs = len(result["facts"][0]["rates"])
-    told = f"{result['writers']} processes; {runs} runs of each kind, medians (least–greatest)."
-    return "\n\n".join([machine_line(result), table(columns, rows), told])
+    caption = f"{result['writers']} processes; {runs} runs of each kind, medians (least–greatest)."
+    return "\n\n".join([machine_line(result), table(columns, rows), caption])
 
 
 RENDERERS: Mapping[str, Callable[[Result], str]] = {

@@ -18,13 +18,13 @@ class Medians:
 
     def of(self, system: str, mode: str, figure: str = "rate") -> Spread | None:
         """The spread of a figure over the repetitions that have it."""
-        found = (repetition.get(system, {}).get(mode, {}).get(figure) for repetition in self._repetitions)
-        return spread([float(value) for value in found if value is not None])
+        values = (repetition.get(system, {}).get(mode, {}).get(figure) for repetition in self._repetitions)
+        return spread([float(value) for value in values if value is not None])
 
     def best(self, systems: Sequence[str], mode: str) -> float | None:
         """The greatest median rate of several systems."""
-        found = [self.of(system, mode) for system in systems]
-        return max((one.median for one in found if one is not None), default=None)
+        spreads = [self.of(system, mode) for system in systems]
+        return max((one.median for one in spreads if one is not None), default=None)
 
 
 class Target(NamedTuple):

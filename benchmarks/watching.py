@@ -66,8 +66,8 @@ def frames(seconds: float, repetitions: int) -> Result:
         page = player.chromium.launch(executable_path=program).new_page(viewport={"width": 1280, "height": 720})
         page.goto(url)
         page.locator("#ring .node").nth(8).wait_for()
-        found = [float(page.evaluate(_COUNT, seconds)) for _ in range(repetitions)]
-    return {"facts": [fact("frames of the page, nine nodes", "/s", found, FRAMES - 1, at_least=True)]}
+        rates = [float(page.evaluate(_COUNT, seconds)) for _ in range(repetitions)]
+    return {"facts": [fact("frames of the page, nine nodes", "/s", rates, FRAMES - 1, at_least=True)]}
 
 
 def _watched(

@@ -62,12 +62,12 @@ class Way:
         return max(2, lines // 10) if self.safe == "all" else lines
 
 
-class Run(NamedTuple):
+class Outcome(NamedTuple):
     """What came of one run: how long it took, how many lines of each writer have to be in the log, and how many are."""
 
     seconds: float
     due: list[int]
-    found: Counter[int]
+    present: Counter[int]
 
 
 # --- votesync ---
@@ -255,35 +255,35 @@ WAYS = (
 
 def writers(directory: Path, lines: int, repetitions: int, ways: Iterable[Way] = WAYS) -> Result:
     """All ways in turn, so that a slow phase of the machine affects all alike."""
-    found = {way.title: (way, list[Run](), list[Run]()) for way in ways}
+    runs = {way.title: (way, list[Outcome](), list[Outcome]()) for way in ways}
     missing = [way.title for way in ways if way.needs is not None and shutil.which(way.needs) is None]
     for _ in range(repetitions):
-        for title, (way, calm, deadly) in found.items():
+        for title, (way, calm, deadly) in runs.items():
             if title not in missing:
                 calm.append(run(directory, way, way.share(lines), kills=False))
                 deadly.append(run(directory, way, way.share(lines), kills=True))
-                say(f"{title}: {sum(calm[-1].found.values()) / calm[-1].seconds:,.0f} lines/s")
+                say(f"{title}: {sum(calm[-1].present.values()) / calm[-1].seconds:,.0f} lines/s")
     facts = [
         {
             "title": title,
             "safe": way.safe,
             "lines": way.share(lines),
-            "rates": [round(sum(one.found.values()) / one.seconds, 1) for one in calm],
+            "rates": [round(sum(one.present.values()) / one.seconds, 1) for one in calm],
             "lost": [_lost(one, range(WRITERS)) for one in calm],
             "lost_by_the_dead": [_lost(one, [0]) for one in deadly],
             "lost_by_others": [_lost(one, range(1, WRITERS)) for one in deadly],
         }
-        for title, (way, calm, deadly) in found.items()
+        for title, (way, calm, deadly) in runs.items()
         if title not in missing
     ]
     return {"writers": WRITERS, "facts": facts, "missing": missing}
 
 
-def _lost(one: Run, numbers: Iterable[int]) -> int:
-    return sum(max(0, one.due[number] - one.found[number]) for number in numbers)
+def _lost(one: Outcome, numbers: Iterable[int]) -> int:
+    return sum(max(0, one.due[number] - one.present[number]) for number in numbers)
 
 
-def run(directory: Path, way: Way, lines: int, *, kills: bool) -> Run:
+def run(directory: Path, way: Way, lines: int, *, kills: bool) -> Outcome:
     """Let all writers write so many lines each; with `kills`, the first one is killed when it has written half of its own.
 
     Raises: BenchmarkError where the writers cannot begin.
@@ -314,7 +314,9 @@ def run(directory: Path, way: Way, lines: int, *, kills: bool) -> Run:
         except BrokenBarrierError:
             raise BenchmarkError(f"{way.title}: the writers cannot begin") from None
         seen = {match.groups() for line in way.lines(place) if (match := _LINE.fullmatch(line))}
-    return Run(seconds, [handed[0] if kills else lines, *[lines] * (WRITERS - 1)], Counter(int(number) for number, _ in seen))
+    return Outcome(
+        seconds, [handed[0] if kills else lines, *[lines] * (WRITERS - 1)], Counter(int(number) for number, _ in seen)
+    )
 
 
 def _wait(processes: list[Any], handed: Any) -> None:

@@ -71,8 +71,8 @@ class _Gap:
         if line.startswith(b'{"ts"'):
             self._event = line
             self._count += 1
-        if found := _ROUND.search(line):
-            self._round = max(self._round, int(found[1]))
+        if match := _ROUND.search(line):
+            self._round = max(self._round, int(match[1]))
 
     def drop(self, stream: BinaryIO) -> None:
         """Make a hole of them, and say at its end what was there."""

@@ -155,18 +155,18 @@ class Desk:
 
     async def _status(self, node: NodeId) -> dict[str, Any]:
         """What a node says of itself, with `healthy` and `why`. Many nodes answer only `hello`, which says that they serve."""
-        address, start, told = self._nodes[node], self.relay.starts[node], dict[str, Any]()
+        address, start, reported = self._nodes[node], self.relay.starts[node], dict[str, Any]()
         if self._silent.get(node) != start:
             reply = await ask(address, b'{"op":"status"}\n')
-            told = {name: value for name, value in reply.items() if name != "ok"} if reply.get("ok") is True else {}
-            if not told and start:
+            reported = {name: value for name, value in reply.items() if name != "ok"} if reply.get("ok") is True else {}
+            if not reported and start:
                 self._silent[node] = start
-        if "healthy" in told:
-            return {"why": "", **told}
+        if "healthy" in reported:
+            return {"why": "", **reported}
         reply = await ask(address, hello_request("votesync"))
         healthy = isinstance(reply.get("last_seq"), int)
         why = "" if healthy else str(reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}")
-        return {**told, "healthy": healthy, "why": why}
+        return {**reported, "healthy": healthy, "why": why}
 
 
 async def ask(address: Address, request: bytes) -> dict[str, Any]:

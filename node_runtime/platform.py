@@ -168,10 +168,10 @@ def boot_id() -> str | None:
     import ctypes
 
     sysctl = getattr(ctypes.CDLL(None), "sysctlbyname", None)
-    found = ctypes.create_string_buffer(64)
-    if sysctl is None or sysctl(b"kern.bootsessionuuid", found, ctypes.byref(ctypes.c_size_t(len(found))), None, 0):
+    buffer = ctypes.create_string_buffer(64)
+    if sysctl is None or sysctl(b"kern.bootsessionuuid", buffer, ctypes.byref(ctypes.c_size_t(len(buffer))), None, 0):
         return None
-    return found.value.decode("ascii")
+    return buffer.value.decode("ascii")
 
 
 # --- users and processes ---

@@ -169,10 +169,10 @@ class Supervisor:
     def _start(self, request: dict[str, object], _body: bytes) -> Reply:
         """Start the service. `joins`: a node's new journal takes the place of another one, so it is no first member."""
         if request.get("joins") is True and self._child.state == "created":
-            storage, told = OsStorage(), self._environment
-            marks = f"{told['SHARED_DIR']}/{MARK_DIR}/{told['CLUSTER']}"
+            storage, inherited = OsStorage(), self._environment
+            marks = f"{inherited['SHARED_DIR']}/{MARK_DIR}/{inherited['CLUSTER']}"
             make_dir(storage, marks)
-            storage.close(create_durably(storage, marks, f"node_{told['ID']}", REPLACED))
+            storage.close(create_durably(storage, marks, f"node_{inherited['ID']}", REPLACED))
         return self._done(self._child.start)
 
     def _look(self, _request: dict[str, object], _body: bytes) -> Reply:
@@ -192,15 +192,15 @@ class Supervisor:
 
     def _files(self, _request: dict[str, object], _body: bytes) -> Reply:
         """Every regular file, with its size and the time of its last change in nanoseconds."""
-        found = []
+        files = []
         for directory, _, names in os.walk(self._root):
             for name in names:
                 path = Path(directory, name)
                 with contextlib.suppress(FileNotFoundError):  # renamed or removed just now
                     if path.is_file() and not path.is_symlink():
                         about = path.stat()
-                        found.append([str(path.relative_to(self._root)), about.st_size, about.st_mtime_ns])
-        return {"ok": True, "files": sorted(found)}, b""
+                        files.append([str(path.relative_to(self._root)), about.st_size, about.st_mtime_ns])
+        return {"ok": True, "files": sorted(files)}, b""
 
     def _read(self, request: dict[str, object], _body: bytes) -> Reply:
         """A piece of a file, from the next byte that is not in a hole, without the zeros at its end.
@@ -305,7 +305,7 @@ def _begin(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, Bound
 
 
 def _log_bytes(env: Mapping[str, str]) -> int:
-    told = env.get("LOG_BYTES") or str(LOG_BYTES)
-    if not told.isdecimal() or int(told) < 1024 * 1024:
-        raise ConfigError("LOG_BYTES", told, "at least 1048576 bytes")
-    return int(told)
+    setting = env.get("LOG_BYTES") or str(LOG_BYTES)
+    if not setting.isdecimal() or int(setting) < 1024 * 1024:
+        raise ConfigError("LOG_BYTES", setting, "at least 1048576 bytes")
+    return int(setting)

@@ -97,10 +97,10 @@ def identity(connection: ssl.SSLObject | ssl.SSLSocket) -> Identity:
     Raises: TlsError if it showed no certificate, or one that is not votesync's.
     """
     names = (connection.getpeercert() or {}).get("subjectAltName", ())
-    found = [_URI.match(str(name[1])) for name in names if name[0] == "URI"]
-    if len(found) != 1 or found[0] is None:
+    matches = [_URI.match(str(name[1])) for name in names if name[0] == "URI"]
+    if len(matches) != 1 or matches[0] is None:
         raise TlsError("the certificate is not of a votesync cluster" if names else "no certificate was shown")
-    cluster, role, number = found[0].groups()
+    cluster, role, number = matches[0].groups()
     return Identity(cluster, cast("Role", role), int(number), _key_of(connection.getpeercert(True) or b""))
 
 

@@ -34,9 +34,9 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'votesync' has no attribute {name!r}")
     from importlib import import_module
 
-    found = getattr(import_module(f"node_runtime.client.{_PLACES.get(name, 'log')}"), name)
-    globals()[name] = found
-    return found
+    value = getattr(import_module(f"node_runtime.client.{_PLACES.get(name, 'log')}"), name)
+    globals()[name] = value
+    return value
 
 
 def __dir__() -> list[str]:

@@ -69,15 +69,15 @@ class System(Protocol):
 def measurement(reports: Iterable[Mapping[str, Any]], members: Meter | None = None) -> dict[str, Any]:
     """One measurement out of what the load's processes report: messages a second, latencies, cost a message."""
     latencies, acked, cpu, rate, written = Histogram(), 0, 0.0, 0.0, 0
-    for said in reports:
-        latencies.merge((upper, times) for upper, times in said["histogram"])
-        acked += said["acked"]
-        cpu += said["cpu_s"]
-        rate += said["rate"]
-        written += said.get("written", 0)
+    for report in reports:
+        latencies.merge((upper, times) for upper, times in report["histogram"])
+        acked += report["acked"]
+        cpu += report["cpu_s"]
+        rate += report["rate"]
+        written += report.get("written", 0)
     if not latencies.total:
         raise BenchmarkError("nothing was acknowledged")
-    made: dict[str, Any] = {
+    figures: dict[str, Any] = {
         "rate": round(rate, 1),
         "messages": latencies.total,
         "p50_us": latencies.quantile(0.5),
@@ -89,9 +89,9 @@ def measurement(reports: Iterable[Mapping[str, Any]], members: Meter | None = No
     }
     if members is not None:
         used, sent = members.used()
-        made["members_cpu_us"] = round(1e6 * used / acked, 2)
-        made["written_bytes"] = None if sent is None else round((sent + written) / acked, 1)
-    return made
+        figures["members_cpu_us"] = round(1e6 * used / acked, 2)
+        figures["written_bytes"] = None if sent is None else round((sent + written) / acked, 1)
+    return figures
 
 
 class Meter:
@@ -150,15 +150,15 @@ def collect(started: Sequence[subprocess.Popen[bytes]], seconds: float) -> list[
     Raises: BenchmarkError where one fails or takes longer than `seconds`; then all are ended.
     """
     deadline = time.monotonic() + seconds
-    found = []
+    reports = []
     try:
         for process in started:
             out, err = process.communicate(timeout=max(0.1, deadline - time.monotonic()))
             lines = out.splitlines()
             if process.returncode or not lines:
-                said = err.decode(errors="replace").strip().splitlines()
-                raise BenchmarkError(f"a client ended with {process.returncode}: {said[-1] if said else 'it said nothing'}")
-            found.append(json.loads(lines[-1]))
+                stderr = err.decode(errors="replace").strip().splitlines()
+                raise BenchmarkError(f"a client ended with {process.returncode}: {stderr[-1] if stderr else 'it said nothing'}")
+            reports.append(json.loads(lines[-1]))
     except subprocess.TimeoutExpired:
         raise BenchmarkError(f"a client did not end within {seconds:g} s") from None
     finally:
@@ -166,4 +166,4 @@ def collect(started: Sequence[subprocess.Popen[bytes]], seconds: float) -> list[
             if process.poll() is None:
                 process.kill()
                 process.communicate()
-    return found
+    return reports

@@ -68,8 +68,8 @@ class _Etcd:
 
     def settings(self) -> Mapping[str, str]:
         """Defaults throughout."""
-        said = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=False).stdout
-        version = said.splitlines()[0].rpartition(" ")[2] if said else "?"
+        output = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=False).stdout
+        version = output.splitlines()[0].rpartition(" ")[2] if output else "?"
         return {"version": version, "members": str(MEMBERS), "options": "defaults"}
 
 

@@ -82,17 +82,17 @@ class _Running:
         for port in ports:
             others = [other for other in ports if other != port]
             journal = f"journal{port}"
-            told = {"port": port, "others": others, "journal": journal, "text": block, **self._options}
-            made = subprocess.Popen(
-                python("-m", "benchmarks.pysync_member", json.dumps(told)),
+            settings = {"port": port, "others": others, "journal": journal, "text": block, **self._options}
+            process = subprocess.Popen(
+                python("-m", "benchmarks.pysync_member", json.dumps(settings)),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,
                 cwd=self._group.directory,
                 env=child_environment(),
             )
-            self._group.running[f"member{port}"] = made
-            self._members.append(made)
+            self._group.running[f"member{port}"] = process
+            self._members.append(process)
         for member in self._members:
             if _line(member, _FORMED_S) != b"ready\n":
                 raise BenchmarkError("a member of PySyncObj did not become ready")

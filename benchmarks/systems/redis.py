@@ -25,8 +25,8 @@ class RedisLock:
 
     def settings(self) -> Mapping[str, str]:
         """One server: what a lock on Redis usually is."""
-        said = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=False).stdout
-        version = next((word[2:] for word in said.split() if word.startswith("v=")), "?")
+        output = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=False).stdout
+        version = next((word[2:] for word in output.split() if word.startswith("v=")), "?")
         return {"version": version, "members": "1", "options": "appendonly yes, appendfsync always"}
 
     @contextlib.contextmanager

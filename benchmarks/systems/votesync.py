@@ -48,9 +48,9 @@ class BareCluster:
         self.group.wait_until(self._has_formed, _FORMED_S, "a cluster in touch")
 
     def _has_formed(self) -> bool:
-        found = [self.status(node) for node in self.configs]
-        leads = [said for said in found if said.get("role") == "leader"]
-        if not all(said.get("healthy") for said in found) or len(leads) != 1:
+        statuses = [self.status(node) for node in self.configs]
+        leads = [status for status in statuses if status.get("role") == "leader"]
+        if not all(status.get("healthy") for status in statuses) or len(leads) != 1:
             return False
         return all(peer["connected"] and peer["lag"] == 0 for peer in leads[0]["peers"].values())
 
@@ -103,11 +103,11 @@ def formed(directory: Path, nodes: int, writer: str, *, faults: bool = False) ->
 
     Raises: BenchmarkError.
     """
-    with prepared(directory, nodes, writer, faults=faults) as made:
-        for node in made.configs:
-            made.start(node)
-        made.form()
-        yield made
+    with prepared(directory, nodes, writer, faults=faults) as cluster:
+        for node in cluster.configs:
+            cluster.start(node)
+        cluster.form()
+        yield cluster
 
 
 @contextlib.contextmanager
@@ -135,7 +135,7 @@ def conversation(port: int) -> Iterator[Any]:
 def _configs(directory: Path, nodes: int, writer: str, *, faults: bool) -> dict[int, NodeConfig]:
     ports = free_ports(2 * nodes)
     peers = {NodeId(node): Address("127.0.0.1", ports[nodes + node]) for node in range(nodes)}
-    made = {}
+    configs = {}
     for node in peers:
         config = NodeConfig(
             node=node,
@@ -148,10 +148,10 @@ def _configs(directory: Path, nodes: int, writer: str, *, faults: bool) -> dict[
             policy=Policy[writer.upper()],
             faults_allowed=faults,
         )
-        made[int(node)] = config
+        configs[int(node)] = config
         Path(config.data_dir).mkdir(parents=True)
     (directory / "shared_data").mkdir()
-    return made
+    return configs
 
 
 class Votesync:
@@ -176,5 +176,5 @@ class Votesync:
     @contextlib.contextmanager
     def running(self, directory: Path) -> Iterator[Measure]:
         """See `System`."""
-        with formed(directory.parent, MEMBERS, self._writer) as made:
-            yield made.measure
+        with formed(directory.parent, MEMBERS, self._writer) as cluster:
+            yield cluster.measure

@@ -23,8 +23,8 @@ OUTPUT = Path(os.environ["SHARED_DIR"], "output.txt")
 
 def group_of(me: int, count: int) -> set[int]:
     """The nodes at a few distances from `me`. The differences of these are all numbers, so any two groups overlap."""
-    choices = (chosen for size in range(1, count + 1) for chosen in combinations(range(count), size))
-    distances = next(chosen for chosen in choices if len({(a - b) % count for a in chosen for b in chosen}) == count)
+    choices = (subset for size in range(1, count + 1) for subset in combinations(range(count), size))
+    distances = next(subset for subset in choices if len({(a - b) % count for a in subset for b in subset}) == count)
     return {(me + distance) % count for distance in distances}
 
 

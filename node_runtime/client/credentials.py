@@ -75,11 +75,11 @@ def read_access(path: str) -> Access:
         raise AccessError(f"{path} is not a file of `votesync access` ({type(error).__name__}: {error})") from None
 
 
-def understood(said: Mapping[str, Any]) -> Access:
+def understood(fields: Mapping[str, Any]) -> Access:
     """The same from its content.
 
     Raises: ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError.
     """
-    nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in said["nodes"].items()}
-    tls = client_context(said["authority"]) if said["authority"] else None
-    return Access(str(said["cluster"]), tuple(sorted(nodes.items())), Credentials(tls, said["token"]))
+    nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
+    tls = client_context(fields["authority"]) if fields["authority"] else None
+    return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), Credentials(tls, fields["token"]))

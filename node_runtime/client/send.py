@@ -197,9 +197,16 @@ def _order(argv: Sequence[str]) -> Order:
     if session is None:
         session, first = f"{TYPED}{secrets.token_hex(6)}", 1
     return Order(
-        nodes, session, first, options.window, options.timeout, shared_dir(os.environ), options.time,
-        os.environ.get("CLUSTER"), Credentials.from_env(os.environ),
-    )  # fmt: skip
+        nodes,
+        session,
+        first,
+        options.window,
+        options.timeout,
+        shared_dir(os.environ),
+        options.time,
+        os.environ.get("CLUSTER"),
+        Credentials.from_env(os.environ),
+    )
 
 
 def _node(place: int, text: str) -> tuple[NodeId, Address]:

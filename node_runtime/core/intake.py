@@ -107,10 +107,10 @@ class _Cursor:
         if offsets and places.count(places[0]) == len(places):  # mostly a turn has the messages of one session
             return {places[0]: offsets} if self.wanted[places[0]] is not None else {}
         is_wanted = map([queue is not None for queue in self.wanted].__getitem__, places)
-        found: defaultdict[int, list[int]] = defaultdict(list)
+        offsets_of: defaultdict[int, list[int]] = defaultdict(list)
         for place, offset in compress(zip(places, offsets, strict=True), is_wanted):
-            found[place].append(offset)
-        return found
+            offsets_of[place].append(offset)
+        return offsets_of
 
 
 class Intake:
@@ -170,10 +170,10 @@ class Intake:
 
     def _search(self, now: int) -> None:
         """Look for old messages that clients repeat, for a limited time, and answer what is found."""
-        for found in self.searches.go_on(now):
-            rows = [found.rows[message.seq] for message in found.messages]
-            codes = ["conflict" if message.seq in found.conflicts else "" for message in found.messages]
-            self._answer([Pending(message, found.client) for message in found.messages], rows, codes, again=True)
+        for search in self.searches.go_on(now):
+            rows = [search.rows[message.seq] for message in search.messages]
+            codes = ["conflict" if message.seq in search.conflicts else "" for message in search.messages]
+            self._answer([Pending(message, search.client) for message in search.messages], rows, codes, again=True)
 
     def _in_order(self, answers: list[Answer]) -> list[Answer]:
         """Keep back what would overtake the answer to an older message of the same client and session."""
@@ -244,14 +244,14 @@ class Intake:
         if run[0].seq < queue.first:  # the client begins anew, with messages before those that wait
             self._give_up(queue)
             return run
-        known = queue.last + 1 - run[0].seq
-        for message in run[:known]:
+        queued = queue.last + 1 - run[0].seq
+        for message in run[:queued]:
             at = message.seq - queue.first
             if is_same(message.block, queue[at].message.block):
                 self._wait_too(queue[at], client)
             else:
                 self.answers.append(Refused(client, message.session, message.seq, "conflict"))
-        return run[known:]
+        return run[queued:]
 
     def _wait_too(self, pending: Pending, client: Any) -> None:
         """Another client has sent a message that waits here: both are answered."""

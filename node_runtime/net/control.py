@@ -161,7 +161,7 @@ def _fault(words: list[str]) -> dict[str, object]:
 
 def _options(words: list[str], kinds: dict[str, Callable[[str], object]]) -> tuple[dict[str, object], list[str]]:
     """Remove `--name VALUE` and `--name=VALUE` from `words`; the rest stays in order."""
-    found: dict[str, object] = {}
+    options: dict[str, object] = {}
     rest: list[str] = []
     left = iter(words)
     for word in left:
@@ -171,8 +171,8 @@ def _options(words: list[str], kinds: dict[str, Callable[[str], object]]) -> tup
             continue
         if not equals:
             value = next(left, "")
-        found[name] = _read(name, value, kinds[name])
-    return found, rest
+        options[name] = _read(name, value, kinds[name])
+    return options, rest
 
 
 def _read(name: str, value: str, kind: Callable[[str], object]) -> object:

@@ -271,14 +271,14 @@ class FaultPanel:
 
     def restore(self, requests: Iterable[Mapping[str, Any]], now: int) -> list[dict[str, Any]]:
         """Make faults again after a restart, also those that name nodes this one has yet to meet; returns them as JSON."""
-        made = []
+        restored = []
         for request in requests if self._allowed else ():
             named = {*request["from"], *request.get("to", ())}
             with suppress(FaultError):  # another version made it
                 rule = self._faults.add(Fault.parse(request, self._nodes | named), now)
-                made += [] if rule is None else [rule.describe(now)]
+                restored += [] if rule is None else [rule.describe(now)]
         self._disturb(self._faults.handicap(now))
-        return made
+        return restored
 
     def handle(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
         """Carry out one request at tick `now` (of `clock.steady_ticks`); a refusal is `{"ok": false, "error": …}`."""

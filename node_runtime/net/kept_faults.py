@@ -31,12 +31,12 @@ def kept(path: str, now: int) -> Requests:
     """The faults whose time is not over."""
     try:
         with open(path, encoding="utf-8") as file:
-            found = json.load(file)
-        if found["machine"] != socket.gethostname():
+            stored = json.load(file)
+        if stored["machine"] != socket.gethostname():
             return []
-        passed = max(0, now - found["at"]) / 1000  # another boot's clock says nothing
-        timed = [{**request, "for_ms": request["for_ms"] - passed} for request in found["faults"] if "for_ms" in request]
-        return [request for request in found["faults"] if "for_ms" not in request] + [
+        passed = max(0, now - stored["at"]) / 1000  # another boot's clock says nothing
+        timed = [{**request, "for_ms": request["for_ms"] - passed} for request in stored["faults"] if "for_ms" in request]
+        return [request for request in stored["faults"] if "for_ms" not in request] + [
             request for request in timed if request["for_ms"] >= 1
         ]
     except (OSError, ValueError, TypeError, KeyError):
@@ -47,6 +47,6 @@ def forget(path: str, kinds: Collection[str] = ()) -> None:
     """Heal the faults of a node that is not running: all, or those of some kinds."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         with open(path, encoding="utf-8") as file:
-            found = json.load(file)
-        rest = [request for request in found["faults"] if kinds and request["kind"] not in kinds]
-        keep(path, rest, found["at"])
+            stored = json.load(file)
+        rest = [request for request in stored["faults"] if kinds and request["kind"] not in kinds]
+        keep(path, rest, stored["at"])

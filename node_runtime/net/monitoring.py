@@ -17,9 +17,15 @@ MAX_HEAD = 16 * 1024  # bytes of a request
 METRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 _TEXT = "text/plain; charset=utf-8"
 _PHRASES = {
-    200: "OK", 400: "Bad Request", 401: "Unauthorized", 404: "Not Found", 405: "Method Not Allowed", 408: "Request Timeout",
-    431: "Request Header Fields Too Large", 503: "Service Unavailable",
-}  # fmt: skip
+    200: "OK",
+    400: "Bad Request",
+    401: "Unauthorized",
+    404: "Not Found",
+    405: "Method Not Allowed",
+    408: "Request Timeout",
+    431: "Request Header Fields Too Large",
+    503: "Service Unavailable",
+}
 _START = re.compile(rb"[A-Z]{1,16}(?: |\Z)")
 _REQUEST = re.compile(rb"([A-Z]{1,16}) (?:http://[^/ ]*)?([^ ?]+)\S* HTTP/1\.\d\r?\Z")
 _END = re.compile(rb"\n\r?\n")

@@ -21,14 +21,14 @@ async def resolve(host: str, port: int) -> list[str]:
     if _is_address(host):
         return [host]
     loop = asyncio.get_running_loop()
-    found: asyncio.Future[list[str]] = loop.create_future()
+    addresses: asyncio.Future[list[str]] = loop.create_future()
 
     def look_up() -> None:
         try:
             answers = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            report = partial(_settle, found, [str(sockaddr[0]) for *_, sockaddr in answers], None)
+            report = partial(_settle, addresses, [str(sockaddr[0]) for *_, sockaddr in answers], None)
         except (OSError, UnicodeError) as error:
-            report = partial(_settle, found, [], error)
+            report = partial(_settle, addresses, [], error)
         with contextlib.suppress(RuntimeError):  # the loop has ended, and nobody waits for the answer
             loop.call_soon_threadsafe(report)
 
@@ -36,16 +36,16 @@ async def resolve(host: str, port: int) -> list[str]:
         threading.Thread(target=look_up, name=f"look up {host}", daemon=True).start()
     except RuntimeError as error:
         raise OSError(errno.EAGAIN, str(error)) from None
-    return await found
+    return await addresses
 
 
-def _settle(found: asyncio.Future[list[str]], addresses: list[str], error: Exception | None) -> None:
-    if found.cancelled():
+def _settle(lookup: asyncio.Future[list[str]], addresses: list[str], error: Exception | None) -> None:
+    if lookup.cancelled():
         return
     if error is not None:
-        found.set_exception(error)
+        lookup.set_exception(error)
     else:
-        found.set_result(addresses)
+        lookup.set_result(addresses)
 
 
 def _is_address(host: str) -> bool:

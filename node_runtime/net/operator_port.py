@@ -118,8 +118,8 @@ class OperatorPort:
         body = stream.read(size)
         if len(body) < size:
             raise ValueError("the connection ended within a request")
-        said, data = self._answer(request, body)
-        return json.dumps(said | {"body": len(data)}, separators=(",", ":")).encode() + b"\n" + data
+        fields, data = self._answer(request, body)
+        return json.dumps(fields | {"body": len(data)}, separators=(",", ":")).encode() + b"\n" + data
 
 
 def _is_loopback(host: str) -> bool:

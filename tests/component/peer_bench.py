@@ -137,10 +137,10 @@ class Stranger:
         """Wait for the node to end the connection; all that it ever says on it is an answer to a hello."""
         try:
             async with asyncio.timeout(LIMIT):
-                said = await self.reader.read()
+                answer = await self.reader.read()
         except ConnectionError:
             return
-        assert not said or said.startswith(ANSWER)
+        assert not answer or answer.startswith(ANSWER)
 
     @property
     def open(self) -> bool:

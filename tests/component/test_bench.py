@@ -29,14 +29,14 @@ def test_counted_messages_are_in_the_file(clients: int, in_flight: int) -> None:
     async def run() -> None:
         async with OneNode(0) as first, OneNode(1) as second:
             plan = Plan(clients, in_flight, 16, 0.3, 0.1)
-            said = await load(plan, [first, second], "b")
+            report = await load(plan, [first, second], "b")
             written = [*first.file, *second.file]
-            assert said["acked"] == len(written) > 0
-            assert said["unknown"] == 0
-            assert said["errors"] == {}
-            assert 0 < said["messages"] <= said["acked"]
-            assert sum(times for _, times in said["histogram"]) == said["messages"]
-            assert said["p50_us"] <= said["p99_us"] <= said["max_us"]
+            assert report["acked"] == len(written) > 0
+            assert report["unknown"] == 0
+            assert report["errors"] == {}
+            assert 0 < report["messages"] <= report["acked"]
+            assert sum(times for _, times in report["histogram"]) == report["messages"]
+            assert report["p50_us"] <= report["p99_us"] <= report["max_us"]
             assert {message.session for message in written} == {f"b.{client}" for client in range(clients)}
             assert all(f"- message: {message.seq:016}\n".encode() in message.block for message in written)
 
@@ -55,15 +55,15 @@ def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path: Path)
             while len(goes.file) < 20:
                 await asyncio.sleep(0.01)
             await goes.gateway.close()
-            said = await running
-            assert sum(said["errors"].values()) >= 1
-            assert said["unknown"] == 0
+            report = await running
+            assert sum(report["errors"].values()) >= 1
+            assert report["unknown"] == 0
             assert len(stays.file) > 0
             seqs = [message.seq for message in (*goes.file, *stays.file)]
-            assert sorted(set(seqs)) == list(range(1, said["acked"] + 1))
-            assert said["noted"] == said["acked"]
-            found = verified(tmp_path, [message.block for message in (*goes.file, *stays.file)])
-            assert {verdict.status for verdict in found.verdicts if verdict.rule in HISTORY_RULES} == {Status.PASS}
+            assert sorted(set(seqs)) == list(range(1, report["acked"] + 1))
+            assert report["noted"] == report["acked"]
+            verification = verified(tmp_path, [message.block for message in (*goes.file, *stays.file)])
+            assert {verdict.status for verdict in verification.verdicts if verdict.rule in HISTORY_RULES} == {Status.PASS}
 
     asyncio.run(run())
 
@@ -78,11 +78,11 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
         f"Container 0 \nMensagem: client bench-1.0 time: {(seq - 1) // 6 * 6 + 1} - message: {seq:04}\n".encode()
         for seq in range(1, 19)
     ]
-    found = {verdict.rule: verdict for verdict in verified(tmp_path, blocks).verdicts}
-    assert found["no-loss"].status is Status.PASS
-    assert found["no-loss"].detail.startswith("10 ")
-    assert found["no-invention"].status is Status.NOT_CHECKED
-    assert "up to 64 MB in all" in found["no-invention"].needs
+    verdicts = {verdict.rule: verdict for verdict in verified(tmp_path, blocks).verdicts}
+    assert verdicts["no-loss"].status is Status.PASS
+    assert verdicts["no-loss"].detail.startswith("10 ")
+    assert verdicts["no-invention"].status is Status.NOT_CHECKED
+    assert "up to 64 MB in all" in verdicts["no-invention"].needs
     del blocks[8]
     assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 
@@ -95,9 +95,9 @@ def test_the_program_prints_one_json_line() -> None:
             process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
             out, _ = await asyncio.wait_for(process.communicate(), 30)
             assert process.returncode == 0
-            said = json.loads(out)
-            assert said["clients"] == 2
-            assert said["acked"] == len(node.file)
+            report = json.loads(out)
+            assert report["clients"] == 2
+            assert report["acked"] == len(node.file)
 
     asyncio.run(run())
 

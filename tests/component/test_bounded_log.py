@@ -51,13 +51,13 @@ def test_a_log_keeps_its_newest_lines_and_says_what_is_missing(log: Path) -> Non
     BoundedLog(log, MOST).thin()
     assert log.stat().st_size == size
     assert log.stat().st_blocks * 512 < MOST
-    found = _read(log)
-    assert found[0]["event"] == "start"
-    newest = [event["round"] for event in found if event["event"] == "decided"]
+    content = _read(log)
+    assert content[0]["event"] == "start"
+    newest = [event["round"] for event in content if event["event"] == "decided"]
     assert newest[-1000:] == list(range(ROUNDS - 999, ROUNDS + 1))
-    assert [event["round"] for event in found if event["event"] == "members"] == list(range(1_000, ROUNDS + 1, 1_000))
-    gaps = [event for event in found if event["event"] == "thinned"]
-    assert len(found) - len(gaps) + sum(gap["count"] for gap in gaps) == len(list(_events(1, ROUNDS)))
+    assert [event["round"] for event in content if event["event"] == "members"] == list(range(1_000, ROUNDS + 1, 1_000))
+    gaps = [event for event in content if event["event"] == "thinned"]
+    assert len(content) - len(gaps) + sum(gap["count"] for gap in gaps) == len(list(_events(1, ROUNDS)))
     assert 0 < gaps[-1]["last"] < newest[-1000]
 
 
@@ -70,9 +70,9 @@ def test_it_goes_on_where_it_was_even_after_a_restart(log: Path) -> None:
         _append(log, turn * ROUNDS + 1, (turn + 1) * ROUNDS)
     bounded.thin()
     assert log.stat().st_blocks * 512 < MOST
-    found = _read(log)
-    gaps = [event for event in found if event["event"] == "thinned"]
-    assert len(found) - len(gaps) + sum(gap["count"] for gap in gaps) == len(list(_events(1, 6 * ROUNDS)))
+    content = _read(log)
+    gaps = [event for event in content if event["event"] == "thinned"]
+    assert len(content) - len(gaps) + sum(gap["count"] for gap in gaps) == len(list(_events(1, 6 * ROUNDS)))
 
 
 def test_a_short_log_stays_as_it_is(log: Path) -> None:

@@ -349,10 +349,17 @@ def test_the_history_of_a_killed_process_has_everything_it_sent(tmp_path: Path) 
 
 @pytest.mark.parametrize(
     ("changes", "variable"),
-    [({"ID": "x"}, "ID"), ({"NODES": "nowhere"}, "NODES"), ({"MESSAGES": "-1"}, "MESSAGES"), ({"RATE": "nan"}, "RATE"),
-     ({"IN_FLIGHT": "0"}, "IN_FLIGHT"), ({"SESSION": "a b"}, "SESSION"), ({"TEXT": "a\nb"}, "TEXT"),
-     ({"TIMEOUT": "x"}, "TIMEOUT")],
-)  # fmt: skip
+    [
+        ({"ID": "x"}, "ID"),
+        ({"NODES": "nowhere"}, "NODES"),
+        ({"MESSAGES": "-1"}, "MESSAGES"),
+        ({"RATE": "nan"}, "RATE"),
+        ({"IN_FLIGHT": "0"}, "IN_FLIGHT"),
+        ({"SESSION": "a b"}, "SESSION"),
+        ({"TEXT": "a\nb"}, "TEXT"),
+        ({"TIMEOUT": "x"}, "TIMEOUT"),
+    ],
+)
 def test_an_invalid_variable_is_reported(changes: dict[str, str], variable: str) -> None:
     env = {"ID": "0", "NODES": "0=127.0.0.1:5000", **changes}
     with pytest.raises(Exception, match=f"^{variable}="):

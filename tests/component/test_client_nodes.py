@@ -86,9 +86,9 @@ def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nodes_are
         assert len({ack.node for ack in acks}) > 1, "it went on through another node"
         bodies = [block.decode().splitlines()[1] for block in blocks]
         assert bodies == [f"Mensagem: {native_body('c1', number, f'm{number}')}" for number in range(1, 901)]
-        told = [ack for ack in acks if ack.offset is not None]
-        assert len(told) > 50, "a batch is acknowledged with the offset of its last message"
-        for ack in told:
+        placed = [ack for ack in acks if ack.offset is not None]
+        assert len(placed) > 50, "a batch is acknowledged with the offset of its last message"
+        for ack in placed:
             assert ack.offset is not None
             line = data[ack.offset :].split(b"\n", 2)[1].decode()
             assert line.endswith(f"m{ack.seq}"), "the ack has the offset of the message"
@@ -102,11 +102,15 @@ def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path: Path) -> N
             nodes = [*enumerate(cluster.addresses)]
             configs = [
                 LoadConfig(
-                    id=number, nodes=(*nodes[number % 3 :], *nodes[: number % 3]), session=str(number),
-                    shared_dir=str(cluster.shared), messages=100, in_flight=1 + 9 * (number % 2),
+                    id=number,
+                    nodes=(*nodes[number % 3 :], *nodes[: number % 3]),
+                    session=str(number),
+                    shared_dir=str(cluster.shared),
+                    messages=100,
+                    in_flight=1 + 9 * (number % 2),
                 )
                 for number in range(5)
-            ]  # fmt: skip
+            ]
             batches = asyncio.gather(*(run_batch(config, asyncio.Event(), lambda _: None) for config in configs))
             reader, writer = await connect(cluster.addresses[0])
             answers: list[bytes] = []

@@ -128,8 +128,9 @@ def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_fo
             sent = partial(_from_anywhere, access, batches, None, "job", None, None, failover=True, timeout=LIMIT)
             answers = await asyncio.to_thread(lambda: list(sent()))
             assert [answer.page[-1] for answer in answers] == [
-                "1 of 1 line was not acknowledged.", "2 of 4 lines were not acknowledged."
-            ]  # fmt: skip
+                "1 of 1 line was not acknowledged.",
+                "2 of 4 lines were not acknowledged.",
+            ]
             assert texts(node) == ["a", "b", "e", "f"]
             assert [row["line"] for answer in answers for row in answer.to_json() if not row["ok"]] == [1, 2, 3]
 

@@ -42,13 +42,13 @@ def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_repli
             one.is_mute = node.is_deciding = True  # decided, and the answers never come
             node.decide()
             one.cut()
-            said, complaints = await talk
-            assert said.startswith(b"250 lines are in the file"), complaints
+            stdout, complaints = await talk
+            assert stdout.startswith(b"250 lines are in the file"), complaints
             assert texts(node) == [str(number) for number in range(250)]
             assert two.connections == 1
             blocks = [message.block for message in node.file]
-            found = {verdict.rule: verdict.status for verdict in verified(tmp_path, blocks).verdicts}
-            assert {found[rule] for rule in ("no-loss", "no-duplicate", "no-invention", "real-time")} == {Status.PASS}
+            statuses = {verdict.rule: verdict.status for verdict in verified(tmp_path, blocks).verdicts}
+            assert {statuses[rule] for rule in ("no-loss", "no-duplicate", "no-invention", "real-time")} == {Status.PASS}
             blocks[120] = blocks[120].replace(b"message: 120", b"message: 121")
             assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 

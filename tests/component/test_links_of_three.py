@@ -25,8 +25,13 @@ from tests.simulation.shapes import Link, connected_majority, directed_graphs
 NODES = 3
 BOUND_S = 120.0  # seconds for each condition; generous, since the machine may be busy
 TUNABLES = Tunables(
-    round_window_ms=0, election_min_ms=120, election_max_ms=240, heartbeat_ms=25, turn_timeout_ms=60, ack_timeout_ms=400,
-)  # fmt: skip
+    round_window_ms=0,
+    election_min_ms=120,
+    election_max_ms=240,
+    heartbeat_ms=25,
+    turn_timeout_ms=60,
+    ack_timeout_ms=400,
+)
 
 
 class Trio:
@@ -39,11 +44,18 @@ class Trio:
         self._log = directory / "nodes.log"
         self._configs = [
             NodeConfig(
-                node, "links", Address("127.0.0.1", ports[node]), peers[node], peers, str(directory / "shared"),
-                str(directory / f"data{node}"), faults_allowed=True, tunables=TUNABLES,
+                node,
+                "links",
+                Address("127.0.0.1", ports[node]),
+                peers[node],
+                peers,
+                str(directory / "shared"),
+                str(directory / f"data{node}"),
+                faults_allowed=True,
+                tunables=TUNABLES,
             )
             for node in range(NODES)
-        ]  # fmt: skip
+        ]
         self._processes: list[asyncio.subprocess.Process] = []
         self._lines: dict[int, tuple[asyncio.StreamReader, asyncio.StreamWriter]] = {}
 

@@ -27,22 +27,27 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(3, directory=tmp_path_factory.mktemp("log") / "many") as found:
-        yield found
+    with Cluster(3, directory=tmp_path_factory.mktemp("log") / "many") as cluster:
+        yield cluster
 
 
 @pytest.fixture
 def log(cluster: Cluster) -> Iterator[votesync.Log]:
-    with votesync.open(cluster.directory) as found:
-        yield found
+    with votesync.open(cluster.directory) as log:
+        yield log
 
 
 def run(program: str, directory: Path) -> str:
     """What a program prints that knows nothing but `import votesync`."""
     done = subprocess.run(
-        [sys.executable, "-c", program], cwd=directory, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True,
-        text=True, timeout=300, check=False,
-    )  # fmt: skip
+        [sys.executable, "-c", program],
+        cwd=directory,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -86,8 +91,8 @@ log.close()
     with ThreadPoolExecutor(2) as pool:
         list(pool.map(lambda _: run(program, cluster.directory), range(2)))
     with votesync.open(cluster.directory) as log:
-        found = [entry for entry in log.read() if entry.text.startswith(("worker", "parent"))]
-    by_session = Counter(entry.session for entry in found)
+        entries = [entry for entry in log.read() if entry.text.startswith(("worker", "parent"))]
+    by_session = Counter(entry.session for entry in entries)
     assert sorted(by_session.values()) == [2, 2, *([50] * 10)]
     report = cluster.verify()
     assert not report.failed
@@ -113,14 +118,14 @@ def test_without_a_majority_the_fate_is_unknown_and_can_be_asked_for_later(tmp_p
             log.append("first")
             cluster.pause("follower", "follower")
             cluster.pause("majority")
-            with pytest.raises((votesync.Unknown, votesync.NotWritten)) as told:
+            with pytest.raises((votesync.Unknown, votesync.NotWritten)) as failure:
                 log.append("in between", timeout=1.0)
             cluster.unpause("all")
-            if isinstance(told.value, votesync.Unknown):
-                until(lambda: log.is_written(told.value), "the message to be written")
+            if isinstance(failure.value, votesync.Unknown):
+                until(lambda: log.is_written(failure.value), "the message to be written")
             log.append("last", timeout=60)
             texts = [entry.text for entry in log.read()]
-        assert texts == ["first", *(["in between"] if isinstance(told.value, votesync.Unknown) else []), "last"]
+        assert texts == ["first", *(["in between"] if isinstance(failure.value, votesync.Unknown) else []), "last"]
         assert not cluster.verify().failed
 
 
@@ -128,11 +133,11 @@ def test_asyncio_has_the_same_words(cluster: Cluster) -> None:
     async def program() -> list[str]:
         async with votesync.open_async(cluster.directory, session="async") as log:
             await asyncio.gather(*(log.append(f"a{number}") for number in range(20)))
-            found = []
+            texts = []
             async for entry in log.read(follow=True):
-                found += [entry.text] if entry.session == "async" else []
-                if len(found) == 20:
-                    return found
+                texts += [entry.text] if entry.session == "async" else []
+                if len(texts) == 20:
+                    return texts
         raise AssertionError
 
     assert asyncio.run(program()) == [f"a{number}" for number in range(20)]
@@ -161,10 +166,10 @@ def test_a_program_finds_the_cluster_of_its_directory_whatever_its_name(tmp_path
     named = ["-p", f"any-{os.getpid()}", "--engine", "local"]
     votesync_in(tmp_path, "up", *named, "--nodes", "1", "--clients", "0")
     try:
-        said = json.loads(votesync_in(tmp_path, "access", "--here", "--json").stdout)
-        with votesync.open(",".join(said["nodes"].values())) as log:
+        access = json.loads(votesync_in(tmp_path, "access", "--here", "--json").stdout)
+        with votesync.open(",".join(access["nodes"].values())) as log:
             log.append("found")
-        assert b"found" in Path(said["output"]).read_bytes()
+        assert b"found" in Path(access["output"]).read_bytes()
     finally:
         votesync_in(tmp_path, "down", *named)
 
@@ -199,9 +204,9 @@ logging.info("end")
 """
     run(program, cluster.directory)
     with votesync.open(cluster.directory) as log:
-        found = [entry for entry in log.read() if entry.text.startswith(("INFO", "ERROR"))]
+        entries = [entry for entry in log.read() if entry.text.startswith(("INFO", "ERROR"))]
     sessions: dict[str, list[str]] = {}
-    for entry in found:
+    for entry in entries:
         sessions.setdefault(entry.session, []).append(entry.text)
     assert ["INFO begin", "INFO end"] in sessions.values()
     jobs = [texts for texts in sessions.values() if "job" in texts[0]]
@@ -228,8 +233,8 @@ print(*{*sys.modules} - before)
 def test_the_workers_of_the_example_lose_nothing(cluster: Cluster) -> None:
     run((ROOT / "examples" / "workers.py").read_text("utf-8"), cluster.directory)
     with votesync.open(cluster.directory) as log:
-        found = [entry.text.partition(" INFO ")[2] for entry in log.read() if " INFO " in entry.text]
-    own = [text for text in found if "worker" in text]
+        texts = [entry.text.partition(" INFO ")[2] for entry in log.read() if " INFO " in entry.text]
+    own = [text for text in texts if "worker" in text]
     master = [text for text in own if not text.startswith("worker")]
     assert master == ["the master forks its workers", "all workers are done"]  # a worker's first record may overtake the first
     assert own[-1] == master[-1]
@@ -245,10 +250,10 @@ def test_tests_that_run_side_by_side_write_one_log(cluster: Cluster) -> None:
     done = subprocess.run([sys.executable, *words], cwd=cluster.directory, env=environment, capture_output=True, check=False)
     assert done.returncode == 0, done.stdout.decode()
     with votesync.open(cluster.directory) as log:
-        found = [(entry.session, entry.text) for entry in log.read() if entry.text.startswith("gw")]
-    assert sum("INFO looking for" in text for _, text in found) == 6
-    assert sum("INFO passed" in text for _, text in found) == 6
-    assert len({session for session, _ in found}) == len({text.split()[0] for _, text in found}) == 2
+        entries = [(entry.session, entry.text) for entry in log.read() if entry.text.startswith("gw")]
+    assert sum("INFO looking for" in text for _, text in entries) == 6
+    assert sum("INFO passed" in text for _, text in entries) == 6
+    assert len({session for session, _ in entries}) == len({text.split()[0] for _, text in entries}) == 2
 
 
 def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path: Path) -> None:

@@ -105,9 +105,9 @@ def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path: Path) -> None
 def test_what_a_node_prints_never_comes_into_the_shared_file(tmp_path: Path) -> None:
     """With stderr closed, the shared file would be descriptor 2."""
     (tmp_path / "output.txt").write_text("of another cluster\n")
-    told = {"ID": "0", "PEERS": "0=127.0.0.1:1", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
+    environment = {"ID": "0", "PEERS": "0=127.0.0.1:1", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
     command = ["sh", "-c", 'exec "$0" -m node_runtime node 2>&-', sys.executable]
-    assert subprocess.run(command, env=os.environ | told, timeout=60, check=False).returncode == 1
+    assert subprocess.run(command, env=os.environ | environment, timeout=60, check=False).returncode == 1
     assert (tmp_path / "output.txt").read_text() == "of another cluster\n"
 
 

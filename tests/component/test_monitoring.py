@@ -69,7 +69,7 @@ def test_requests_are_answered_as_http_wants_it() -> None:
         ((b"GET /health HTTP/1.1\r\nX: " + b"x" * 20_000,), 431),
         ((b"GET /health HTTP/1.1\r\nHost",), 408),
     ],
-)  # fmt: skip
+)
 def test_each_connection_gets_one_answer(pieces: tuple[bytes, ...], status: int) -> None:
     async def main() -> None:
         async with OneNode() as node:

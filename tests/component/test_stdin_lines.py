@@ -14,12 +14,12 @@ from votesync_cli.errors import UsageError
 def test_lines_are_sent_before_the_input_ends() -> None:
     source, sink = os.pipe()
     os.write(sink, b"one\ntw")
-    found = line_batches(source)
-    assert next(found) == b"one\n"
+    batches = line_batches(source)
+    assert next(batches) == b"one\n"
     os.write(sink, b"o\n\nlast")
-    assert next(found) == b"two\n\n"
+    assert next(batches) == b"two\n\n"
     os.close(sink)
-    assert list(found) == [b"last\n"]
+    assert list(batches) == [b"last\n"]
     os.close(source)
 
 
@@ -42,10 +42,10 @@ def test_a_large_file_is_split_without_loss(tmp_path: Path) -> None:
     file = tmp_path / "many.txt"
     file.write_bytes(b"".join(b"%d\n" % number for number in range(1_000_000)))
     with file.open("rb") as source:
-        found = list(line_batches(source.fileno()))
-    assert len(found) > 1
-    assert all(piece.endswith(b"\n") for piece in found)
-    assert b"".join(found) == file.read_bytes()
+        batches = list(line_batches(source.fileno()))
+    assert len(batches) > 1
+    assert all(piece.endswith(b"\n") for piece in batches)
+    assert b"".join(batches) == file.read_bytes()
 
 
 def test_an_endless_line_is_rejected_before_it_fills_the_memory() -> None:

@@ -39,18 +39,18 @@ Begin = Callable[..., int]
 @pytest.fixture
 def begin(tmp_path: Path) -> Iterator[Begin]:
     """Start a supervisor with a command; returns its port."""
-    made: list[subprocess.Popen[bytes]] = []
+    processes: list[subprocess.Popen[bytes]] = []
 
     def start(*command: str, **environment: str) -> int:
         port = free_port()
-        told = {"STATE_DIR": str(tmp_path / "state"), "SUPERVISOR_PORT": str(port), "BIND": "127.0.0.1", "RUN": "a"}
+        settings = {"STATE_DIR": str(tmp_path / "state"), "SUPERVISOR_PORT": str(port), "BIND": "127.0.0.1", "RUN": "a"}
         words = [sys.executable, "-m", "node_runtime", "supervise", *command]
-        made.append(subprocess.Popen(words, env=os.environ | told | environment))
-        until(lambda: made[-1].poll() is not None or _listens(port), "the supervisor listens")
+        processes.append(subprocess.Popen(words, env=os.environ | settings | environment))
+        until(lambda: processes[-1].poll() is not None or _listens(port), "the supervisor listens")
         return port
 
     yield start
-    for process in made:
+    for process in processes:
         process.terminate()
         process.wait()
 
@@ -117,14 +117,14 @@ def test_a_supervisor_that_is_stopped_stops_its_child(begin: Begin, tmp_path: Pa
 def _only_node(state: Path) -> tuple[dict[str, str], int]:
     """The environment of a cluster's only node, and the port for clients."""
     client, peer = free_ports(2)
-    told = {"ID": "0", "PORT": str(client), "CLUSTER_PORT": str(peer), "PEERS": f"0=127.0.0.1:{peer}", "CLUSTER": "lab"}
-    return told | {"DATA_DIR": str(state / "data"), "SHARED_DIR": str(state / "shared")}, client
+    settings = {"ID": "0", "PORT": str(client), "CLUSTER_PORT": str(peer), "PEERS": f"0=127.0.0.1:{peer}", "CLUSTER": "lab"}
+    return settings | {"DATA_DIR": str(state / "data"), "SHARED_DIR": str(state / "shared")}, client
 
 
 @pytest.mark.parametrize("joins", [False, True])
 def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin: Begin, tmp_path: Path, joins: bool) -> None:
-    told, _ = _only_node(tmp_path / "state")
-    port = begin(sys.executable, "-m", "node_runtime", "node", START_IF="data/state", **told)
+    settings, _ = _only_node(tmp_path / "state")
+    port = begin(sys.executable, "-m", "node_runtime", "node", START_IF="data/state", **settings)
     with connected("127.0.0.1", port, "node 0", None) as link:
         link.ask("start", joins=joins)
         until(lambda: b'"event":"start"' in _log(link), "it has started")
@@ -133,8 +133,8 @@ def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin: Be
 
 def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp_path: Path) -> None:
     state = tmp_path / "state"
-    told, client = _only_node(state)
-    port = begin(sys.executable, "-m", "node_runtime", "node", **told)
+    settings, client = _only_node(state)
+    port = begin(sys.executable, "-m", "node_runtime", "node", **settings)
     with connected("127.0.0.1", port, "node 0", None) as link:
 
         def is_healthy() -> bool:
@@ -148,8 +148,8 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp
         sent = link.ask("run", b"hello\n", 60.0, command=words)
         assert (sent.header["code"], json.loads(sent.body)["ok"]) == (0, True), sent
         link.ask("stop")
-        for found in mirror.remote_files(link):
-            mirror.fetch(link, found, tmp_path / "copy" / found.name)
+        for remote in mirror.remote_files(link):
+            mirror.fetch(link, remote, tmp_path / "copy" / remote.name)
     for name in ("shared/output.txt", "data/journal/00000001.log", "data/state"):
         original, copy = state / name, tmp_path / "copy" / name
         assert copy.read_bytes() == original.read_bytes()
@@ -184,13 +184,13 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin,
 
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: mirror.sync_log(link, logs, "toy"), "something is copied")
-        known = lines()
-        assert known[0] == 0
+        before = lines()
+        assert before[0] == 0
         until(lambda: link.ask("look").header["thinned"] > 3 << 20, "the log is thinned out")
         link.ask("kill")
         until(lambda: mirror.sync_log(link, logs, "toy") == 0, "all is copied")
         now = lines()
-        assert now[: len(known)] == known
+        assert now[: len(before)] == before
         whole = [int(line) for line in _log_end(link).split() if len(line) == 100]  # the last one may be torn
         assert now[-1] == whole[-1]
         assert len(now) < now[-1]

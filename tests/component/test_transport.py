@@ -56,10 +56,10 @@ def test_large_and_small_messages_keep_their_order(loop: str) -> None:
         one, two = peers_of(2)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
-            said: list[PeerMessage] = [vote(1), big(1_500_000), vote(2), big(1), big(2_000_000), vote(3)]
-            one.say(1, *said)
-            await eventually(lambda: len(two.messages) == len(said))
-            assert two.heard(0) == said
+            messages: list[PeerMessage] = [vote(1), big(1_500_000), vote(2), big(1), big(2_000_000), vote(3)]
+            one.say(1, *messages)
+            await eventually(lambda: len(two.messages) == len(messages))
+            assert two.heard(0) == messages
 
     run(main(), loop)
 
@@ -179,11 +179,11 @@ def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version() -
                 first, bulk = [(await loop.sock_accept(server))[0] for _ in range(2)]
                 await eventually(one.linked)
                 one.say(1, vote(2))
-                said = encode_early_hello(tag, 0) + to_early(encode_frame(tag, 0, vote(2)))
+                frames = encode_early_hello(tag, 0) + to_early(encode_frame(tag, 0, vote(2)))
                 heard = b""
-                while len(heard) < len(said):
+                while len(heard) < len(frames):
                     heard += await loop.sock_recv(first, 1000)
-                assert heard == said
+                assert heard == frames
                 with pytest.raises(BlockingIOError):
                     own.recv(1)
                 first.close()

@@ -146,8 +146,8 @@ def test_segment_boundaries_do_not_matter(sizes: list[int], cuts: list[int]) -> 
     async def main() -> None:
         peer = Peer(0, free_addresses(2))
         port = PeerPort(peer.config, peer, Reports(peer))
-        said = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
-        data = codec.encode_hello(TAG, 1) + b"".join(codec.encode_frame(TAG, 1, message) for message in said)
+        messages = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
+        data = codec.encode_hello(TAG, 1) + b"".join(codec.encode_frame(TAG, 1, message) for message in messages)
         inbound = Inbound(port)
         with socket.socket() as sock:
             wire: Any = Wire(sock)
@@ -156,7 +156,7 @@ def test_segment_boundaries_do_not_matter(sizes: list[int], cuts: list[int]) -> 
             for start, end in pairwise(places):
                 if end > start:
                     inbound.data_received(data[start:end])
-        assert peer.heard(1) == said
+        assert peer.heard(1) == messages
         assert not wire.aborted
 
     run(main())

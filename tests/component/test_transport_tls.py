@@ -43,11 +43,11 @@ async def dial(address: Address, context: ssl.SSLContext, *frames: bytes) -> byt
     try:
         reader, writer = await asyncio.open_connection(address.host, address.port, ssl=context)
         writer.write(b"".join(frames))
-        said = await reader.read()
+        answer = await reader.read()
         writer.close()
     except OSError:
         return b""
-    return said
+    return answer
 
 
 @each_loop
@@ -56,15 +56,15 @@ def test_peers_exchange_messages_of_every_size_over_tls(loop: str, authority: Au
         one, two = peers(authority)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
-            said: list[PeerMessage] = [
+            messages: list[PeerMessage] = [
                 vote(1),
                 *(Forward(1, (Message(1, 0, "c", 1, b"x" * size),)) for size in (1, 16_384, 300_000, 3_000_000)),
                 vote(2),
             ]
-            one.say(1, *said)
+            one.say(1, *messages)
             two.say(0, vote(3))
-            await eventually(lambda: len(two.messages) == len(said) and one.messages)
-            assert two.heard(0) == said
+            await eventually(lambda: len(two.messages) == len(messages) and one.messages)
+            assert two.heard(0) == messages
             assert one.heard(1) == [vote(3)]
             assert one.refused == two.refused == []
 
@@ -90,10 +90,12 @@ def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(
         async with one, member:
             await eventually(member.linked)
             for number, (ca, files, reason) in enumerate(cases):
-                said = await dial(one.address, client_context(ca, files), encode_hello(tag, 1), encode_frame(tag, 1, vote(66)))
+                answer = await dial(
+                    one.address, client_context(ca, files), encode_hello(tag, 1), encode_frame(tag, 1, vote(66))
+                )
                 await eventually(lambda number=number: len(one.refused) > number)  # type: ignore[misc]
                 assert reason in one.refused[number]
-                assert not said or reason.encode() in said
+                assert not answer or reason.encode() in answer
             member.say(0, vote(1))
             await eventually(lambda: one.messages)
             assert one.heard(1) == [vote(1)]
@@ -118,7 +120,7 @@ def test_a_plain_connection_to_a_tls_port_is_refused_with_a_reason(loop: str, au
 
 
 @asynccontextmanager
-async def recorded(target: Address, said: list[bytearray]) -> AsyncIterator[Address]:
+async def recorded(target: Address, recordings: list[bytearray]) -> AsyncIterator[Address]:
     """An address that leads to `target` and records what each connection says."""
 
     async def pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, record: bytearray | None) -> None:
@@ -129,9 +131,9 @@ async def recorded(target: Address, said: list[bytearray]) -> AsyncIterator[Addr
         writer.close()
 
     async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        said.append(bytearray())
+        recordings.append(bytearray())
         back, forth = await asyncio.open_connection(target.host, target.port)
-        await asyncio.gather(pass_on(reader, forth, said[-1]), pass_on(back, writer, None), return_exceptions=True)
+        await asyncio.gather(pass_on(reader, forth, recordings[-1]), pass_on(back, writer, None), return_exceptions=True)
 
     async with await asyncio.start_server(carry, "127.0.0.1") as server:
         yield Address(*server.sockets[0].getsockname())
@@ -140,21 +142,21 @@ async def recorded(target: Address, said: list[bytearray]) -> AsyncIterator[Addr
 def test_what_a_peer_said_cannot_be_replayed(authority: Authority) -> None:
     async def main() -> None:
         one, two = peers(authority)
-        said: list[bytearray] = []
-        async with recorded(one.address, said) as detour, one:
+        recordings: list[bytearray] = []
+        async with recorded(one.address, recordings) as detour, one:
             two = Peer(1, {0: detour, 1: two.address}, tls=authority.node(1))
             async with two:
                 await eventually(two.linked)
                 two.say(0, vote(1))
                 await eventually(lambda: one.messages)
             heard, refused = len(one.messages), len(one.refused)
-            for number, record in enumerate(said, refused + 1):
+            for number, record in enumerate(recordings, refused + 1):
                 _, writer = await asyncio.open_connection(one.address.host, one.address.port)
                 writer.write(bytes(record))
                 await eventually(lambda number=number: len(one.refused) >= number)  # type: ignore[misc]
                 assert "TLS failed" in one.refused[-1]
                 writer.close()
-            assert len(said) >= 2
+            assert len(recordings) >= 2
             assert len(one.messages) == heard
 
     run(main())
@@ -210,10 +212,10 @@ def test_a_member_that_sends_garbage_is_hung_up_on(loop: str, authority: Authori
         one, two = peers(authority)
         tls = two.config.tls
         async with one:
-            said = await dial(
+            answer = await dial(
                 one.address, client_context(str(authority.ca), tls), encode_hello(one.config.cluster_tag, 1), b"x" * 5000
             )
-            assert said.startswith(ANSWER)
+            assert answer.startswith(ANSWER)
             assert one.refused == ["not a votesync peer (wrong magic number)"]
             assert one.messages == []
 

@@ -36,5 +36,5 @@ def all_at_last(path: Path) -> Iterator[writers.Write]:
 def test_lines_that_died_with_their_writer_are_missing(writer: object, is_safe: bool, tmp_path: Path) -> None:
     done = writers.run(tmp_path, replace(FILE, writer=writer), 100, kills=True)
     assert 50 <= done.due[0] <= 60
-    assert done.found[0] >= done.due[0] if is_safe else done.found[0] == 0
-    assert [done.found[number] for number in range(1, writers.WRITERS)] == done.due[1:] == [100] * 9
+    assert done.present[0] >= done.due[0] if is_safe else done.present[0] == 0
+    assert [done.present[number] for number in range(1, writers.WRITERS)] == done.due[1:] == [100] * 9

@@ -71,8 +71,8 @@ def test_acks_are_cumulative_and_may_be_split_anywhere() -> None:
     wire = VotesyncWire("s", 4)
     wire.requests(5)
     data = ack(2) + ack(5)
-    found = [wire.feed(data[place : place + 1])[0] for place in range(len(data))]
-    assert [news for news in found if news] == [2, 3]
+    counts = [wire.feed(data[place : place + 1])[0] for place in range(len(data))]
+    assert [news for news in counts if news] == [2, 3]
 
 
 def test_whole_lines_count_as_much_as_pieces_of_them() -> None:

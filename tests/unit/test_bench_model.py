@@ -13,10 +13,23 @@ from votesync_cli.insight.bench import ROWS, BenchResult, FileMeter, LoadPlan, c
 from votesync_cli.views.page import text as text_of
 
 REPORT: dict[str, Any] = {
-    "clients": 5, "in_flight": 1, "size": 16, "seconds": 2.0, "messages": 60, "rate": 30.0, "acked": 70, "unknown": 0,
-    "errors": {}, "mean_us": 900, "p50_us": 850, "p90_us": 1500, "p99_us": 4000, "p999_us": 4000, "max_us": 4100,
+    "clients": 5,
+    "in_flight": 1,
+    "size": 16,
+    "seconds": 2.0,
+    "messages": 60,
+    "rate": 30.0,
+    "acked": 70,
+    "unknown": 0,
+    "errors": {},
+    "mean_us": 900,
+    "p50_us": 850,
+    "p90_us": 1500,
+    "p99_us": 4000,
+    "p999_us": 4000,
+    "max_us": 4100,
     "histogram": [[850, 40], [1500, 15], [4100, 5]],
-}  # fmt: skip
+}
 
 
 def a_round(first: int, nodes: list[int]) -> bytes:
@@ -133,7 +146,7 @@ def test_the_last_line_of_the_load_generator_is_its_report() -> None:
     assert report_of(0, b"noise\n" + json.dumps(REPORT).encode() + b"\n", b"") == REPORT
 
 
-@pytest.mark.parametrize(("out", "err", "told"), [(b"", b"usage: what\n", "usage: what"), (b"{}", b"", "exit code 2")])
-def test_a_load_generator_without_a_report_fails_with_its_own_message(out: bytes, err: bytes, told: str) -> None:
-    with pytest.raises(CommandFailed, match=told):
+@pytest.mark.parametrize(("out", "err", "complaint"), [(b"", b"usage: what\n", "usage: what"), (b"{}", b"", "exit code 2")])
+def test_a_load_generator_without_a_report_fails_with_its_own_message(out: bytes, err: bytes, complaint: str) -> None:
+    with pytest.raises(CommandFailed, match=complaint):
         report_of(2, out, err)

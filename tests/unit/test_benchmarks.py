@@ -40,15 +40,23 @@ def repetition(factor: float) -> dict[str, Any]:
 
 RESULT: dict[str, Any] = {
     "machine": {
-        "when": "2026-01-01 00:00 UTC", "commit": "abc", "processor": "P", "cores": 2, "memory_gib": 8.0, "kernel": "Linux 6",
-        "file_system": "ext4", "python": "3.12.0", "uvloop": None, "load_before": 0.1,
+        "when": "2026-01-01 00:00 UTC",
+        "commit": "abc",
+        "processor": "P",
+        "cores": 2,
+        "memory_gib": 8.0,
+        "kernel": "Linux 6",
+        "file_system": "ext4",
+        "python": "3.12.0",
+        "uvloop": None,
+        "load_before": 0.1,
     },
     "span": {"seconds": 5.0, "warm_up": 1.0, "size": 16},
     "systems": {"votesync-turns": {"title": "votesync", "settings": {"options": "defaults"}}},
     "missing": {"redis-lock": {"title": "Redis lock", "why": "there is no redis-server here"}},
     "failures": [],
     "repetitions": [repetition(1.0), repetition(1.1), repetition(0.9)],
-}  # fmt: skip
+}
 
 
 def of(title: str) -> Any:
@@ -145,10 +153,10 @@ def test_a_benchmark_that_fails_does_not_stop_the_others(capsys: pytest.CaptureF
         "idle": lambda _: {"machine": RESULT["machine"], "facts": []},
     }
     assert measure(list(runs), parser().parse_args(["all", "--no-save"]), runs) == ["up", "failover"]
-    said = capsys.readouterr()
-    assert "up: no port is free" in said.err
-    assert "KeyError: 'leader'" in said.err
-    assert "commit abc" in said.out
+    output = capsys.readouterr()
+    assert "up: no port is free" in output.err
+    assert "KeyError: 'leader'" in output.err
+    assert "commit abc" in output.out
 
 
 # --- gRPC ---
@@ -182,10 +190,10 @@ def test_replies_may_be_split_anywhere(piece: int) -> None:
     for _ in range(3):
         link.call("/a/B", b"x")
     data = answered(1, b"one") + answered(5, b"three") + answered(3)
-    found = []
+    replies = []
     for start in range(0, len(data), piece):
-        found += link.feed(data[start : start + piece])[0]
-    assert found == [b"one", b"three", b""]
+        replies += link.feed(data[start : start + piece])[0]
+    assert replies == [b"one", b"three", b""]
 
 
 def test_settings_and_pings_are_answered_and_errors_raised() -> None:

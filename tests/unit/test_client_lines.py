@@ -81,9 +81,24 @@ def test_a_batch_ends_at_the_highest_number() -> None:
 
 @pytest.mark.parametrize(
     "line",
-    ["GET / HTTP/1.1", "{", "[1]", "3", '"x"', "null", '{"a":NaN}', '{"a":Infinity}', "{} {}", "{}x", "[" * 60_000,
-     '{"a":' * 9_000, '{"seq":' + "9" * 5000 + "}", '{"x":"\udcff"}', "\ufeff{}"],
-)  # fmt: skip
+    [
+        "GET / HTTP/1.1",
+        "{",
+        "[1]",
+        "3",
+        '"x"',
+        "null",
+        '{"a":NaN}',
+        '{"a":Infinity}',
+        "{} {}",
+        "{}x",
+        "[" * 60_000,
+        '{"a":' * 9_000,
+        '{"seq":' + "9" * 5000 + "}",
+        '{"x":"\udcff"}',
+        "\ufeff{}",
+    ],
+)
 def test_rule_38_garbage_closes_the_connection(line: str) -> None:
     with pytest.raises(ClientProtocolError) as caught:
         read_request(line)

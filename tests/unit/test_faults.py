@@ -22,8 +22,8 @@ def faults_of(node: int, *requests: dict[str, Any], now: int = 0, seed: int | No
 
 
 def panel_of(node: int = 0, allowed: bool = True) -> tuple[FaultPanel, LinkFaults, list[Handicap]]:
-    faults, told = LinkFaults(node, NODES), list[Handicap]()
-    return FaultPanel(faults, NODES, allowed=allowed, disturb=told.append), faults, told
+    faults, handicaps = LinkFaults(node, NODES), list[Handicap]()
+    return FaultPanel(faults, NODES, allowed=allowed, disturb=handicaps.append), faults, handicaps
 
 
 def test_without_faults_messages_are_sent_normally() -> None:
@@ -237,12 +237,12 @@ def test_faults_are_rejected_if_fault_injection_is_off() -> None:
 
 
 def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once() -> None:
-    panel, _, told = panel_of()
+    panel, _, handicaps = panel_of()
     panel.handle({"op": "fault", "kind": "skew", "amount": 100, "for_ms": 10}, 0)
     assert panel.poll(9 * MS) == []
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["skew"]
     assert panel.poll(11 * MS) == []
-    assert told == [Handicap(skew=100 * MS), Handicap()]
+    assert handicaps == [Handicap(skew=100 * MS), Handicap()]
 
 
 def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first() -> None:

@@ -42,11 +42,11 @@ def settle(intake: Intake, round_: Round, last: int | None = None, now: int = 0)
 
 def answers(intake: Intake, now: int = 0) -> list[Answer]:
     """All answers, those that the log is searched for too."""
-    found = intake.take_answers(now)
+    collected = intake.take_answers(now)
     while intake.searches:
         now += PAUSE
-        found += intake.take_answers(now)
-    return found
+        collected += intake.take_answers(now)
+    return collected
 
 
 def test_messages_are_forwarded_in_order_and_only_once() -> None:
@@ -62,8 +62,10 @@ def test_rule_36_messages_after_a_gap_are_returned() -> None:
     for message in ahead:
         intake.refuse_gap(message, "x")
     assert intake.take_answers(0) == [
-        Refused("x", "a", 3, "gap", 2), Refused("x", "b", 2, "gap", 1), Refused("x", "c", 9, "gap", 9)
-    ]  # fmt: skip
+        Refused("x", "a", 3, "gap", 2),
+        Refused("x", "b", 2, "gap", 1),
+        Refused("x", "c", 9, "gap", 9),
+    ]
     assert waiting(intake) == [("a", 1), ("c", 8)]
 
 
@@ -281,8 +283,8 @@ def test_rule_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals
 def test_whoever_repeats_a_message_of_another_client_hears_of_it_before_later_ones() -> None:
     intake = intake_of(("a", 1), client="first")
     intake.submit([msg("a", 1), msg("a", 2)], "second", 0, 0)
-    told = settle(intake, chain((1, [msg("a", 1), msg("a", 2)]))[0])
-    assert [(client, [row[0] for row in rows]) for client, _, rows in told] == [
+    acks = settle(intake, chain((1, [msg("a", 1), msg("a", 2)]))[0])
+    assert [(client, [row[0] for row in rows]) for client, _, rows in acks] == [
         ("first", [1]),
         ("second", [1]),
         ("second", [2]),

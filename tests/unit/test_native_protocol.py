@@ -238,9 +238,16 @@ def test_an_invalid_request_gets_an_error_and_the_connection_stays_open() -> Non
 
 @pytest.mark.parametrize(
     "data",
-    [b"GET / HTTP/1.1\r\nHost: x\r\n", b"\xff\xfe\n", b'{"op":"append","x":"\xff"}\n', b"[]\n", b"x" * (MAX_LINE + 1),
-     b'{"op":"status","x":"' + b"x" * MAX_LINE + b'"}\n', b'{"op":"status","x":"' + "é".encode() * 40_000 + b'"}\n'],
-)  # fmt: skip
+    [
+        b"GET / HTTP/1.1\r\nHost: x\r\n",
+        b"\xff\xfe\n",
+        b'{"op":"append","x":"\xff"}\n',
+        b"[]\n",
+        b"x" * (MAX_LINE + 1),
+        b'{"op":"status","x":"' + b"x" * MAX_LINE + b'"}\n',
+        b'{"op":"status","x":"' + "é".encode() * 40_000 + b'"}\n',
+    ],
+)
 def test_garbage_gets_one_error_line_and_earlier_requests_are_processed(data: bytes) -> None:
     desk = Desk()
     first = json.dumps(append(1)).encode() + b"\n"

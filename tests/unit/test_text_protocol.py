@@ -214,10 +214,15 @@ def test_rule_50_an_invalid_timestamp_is_rejected(text: str) -> None:
 
 @pytest.mark.parametrize(
     "data",
-    [b"client/hello\n", b"client/id{2}/timestamp{x}/message{y}", b"client/id{2}/timestamp{1}/message{a\nContainer 0 }",
-     b"client/id{2}/timestamp{1}/message{\xff}", b"client/id{2}/timestamp{1}/message{" + b"x" * 20_000 + b"}",
-     b"client/id{2}/timestamp{1}/message{" + b"x" * MAX_LINE],
-)  # fmt: skip
+    [
+        b"client/hello\n",
+        b"client/id{2}/timestamp{x}/message{y}",
+        b"client/id{2}/timestamp{1}/message{a\nContainer 0 }",
+        b"client/id{2}/timestamp{1}/message{\xff}",
+        b"client/id{2}/timestamp{1}/message{" + b"x" * 20_000 + b"}",
+        b"client/id{2}/timestamp{1}/message{" + b"x" * MAX_LINE,
+    ],
+)
 def test_garbage_gets_one_error_line_and_closes_the_connection(data: bytes) -> None:
     desk = Desk()
     desk.say(data)

@@ -139,9 +139,9 @@ def frames(target: Target, sender: int) -> Iterator[tuple[str, bytes]]:
 
 def stale(target: Target, sender: int, term: int) -> list[bytes]:
     """Valid frames of terms that are over, as somebody would replay them in the name of a peer (rule 6: they do nothing)."""
-    said: list[PeerMessage] = []
+    messages: list[PeerMessage] = []
     for old in range(term):
-        said += [
+        messages += [
             VoteRequest(old, 0, 0, False),
             VoteRequest(old, 2**40, 2**40, True),
             VoteReply(old, old, False, True),
@@ -152,7 +152,7 @@ def stale(target: Target, sender: int, term: int) -> list[bytes]:
             Written(old, 2**40, GENESIS, 0, 0, True),
             TurnRefused(old, 1, 0, 0, True),
         ]
-    return [codec.encode_frame(target.tag, sender, message) for message in said]
+    return [codec.encode_frame(target.tag, sender, message) for message in messages]
 
 
 def truncations(target: Target, sender: int) -> Iterator[bytes]:

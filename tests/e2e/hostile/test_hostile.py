@@ -23,20 +23,20 @@ MOST_GROWTH_KIB = 192 * 1024
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three nodes and three clients that keep sending 30 messages per second each."""
-    made = Cluster(tmp_path_factory.mktemp("hostile") / "hostile", 3)
-    made.up("--messages", "1000000", "--rate", "30", "--faults")
-    pids = [made.pid(node) for node in range(3)]
-    yield made
+    cluster = Cluster(tmp_path_factory.mktemp("hostile") / "hostile", 3)
+    cluster.up("--messages", "1000000", "--rate", "30", "--faults")
+    pids = [cluster.pid(node) for node in range(3)]
+    yield cluster
     try:
-        assert [made.pid(node) for node in range(3)] == pids, "no node has ended"
-        for client in made.project.clients:
-            made.engine.stop(made.project, client.name)
-        assert "FAIL" not in made.cli("verify").stdout
-        assert b"forged" not in made.data()
-        assert b"evil" not in made.data()
+        assert [cluster.pid(node) for node in range(3)] == pids, "no node has ended"
+        for client in cluster.project.clients:
+            cluster.engine.stop(cluster.project, client.name)
+        assert "FAIL" not in cluster.cli("verify").stdout
+        assert b"forged" not in cluster.data()
+        assert b"evil" not in cluster.data()
     finally:
-        made.cli("down")
-    assert made.processes() == []
+        cluster.cli("down")
+    assert cluster.processes() == []
 
 
 @pytest.fixture
@@ -169,9 +169,14 @@ def test_rule_52_thousands_of_connections_are_limited_and_released(calm: Cluster
 def test_rule_38_garbage_at_the_admin_socket_is_answered_with_errors(calm: Cluster) -> None:
     there = target(calm)
     for data in (
-        b"\xff\xfe\x00\n", b"[" * 50_000 + b"\n", b'{"op":"reboot"}\n', b"[]\n", b'{"op":"fault","kind":"cut","from":[99]}\n',
-        b'{"op":"fault","kind":"skew","amount":1e400}\n', b'{"op":"heal","id":"all"}\n',
-    ):  # fmt: skip
+        b"\xff\xfe\x00\n",
+        b"[" * 50_000 + b"\n",
+        b'{"op":"reboot"}\n',
+        b"[]\n",
+        b'{"op":"fault","kind":"cut","from":[99]}\n',
+        b'{"op":"fault","kind":"skew","amount":1e400}\n',
+        b'{"op":"heal","id":"all"}\n',
+    ):
         answer = json.loads(attacks.admin(there, data).splitlines()[0])
         assert answer["ok"] is False
         assert answer["error"]
@@ -202,7 +207,7 @@ def marks(cluster: Cluster) -> dict[Path, int]:
 
 def since(cluster: Cluster, start: dict[Path, int]) -> list[float]:
     """Milliseconds from invoke to ok of the messages that were invoked since."""
-    found = []
+    waits = []
     for path, place in start.items():
         invoked: dict[int, int] = {}
         with path.open("rb") as stream:
@@ -212,8 +217,8 @@ def since(cluster: Cluster, start: dict[Path, int]) -> list[float]:
                 if event.get("event") == "invoke":
                     invoked[event["seq"]] = event["mono"]
                 elif event.get("event") == "ok" and event["seq"] in invoked:
-                    found.append((event["mono"] - invoked[event["seq"]]) / 1000)
-    return found
+                    waits.append((event["mono"] - invoked[event["seq"]]) / 1000)
+    return waits
 
 
 def latencies(cluster: Cluster, count: int) -> list[float]:

@@ -48,12 +48,17 @@ class Nodes:
         shared, data = self.directory / "shared", self.directory / f"data{node}"
         for path in (shared, data):
             path.mkdir(parents=True, exist_ok=True)
-        told = {
-            "ID": str(node), "BIND": "127.0.0.1", "PORT": str(self.client_ports[node]), "CLUSTER": "load",
-            "CLUSTER_PORT": str(self.peer_ports[node]), "PEERS": format_peers(self.peers_of(node)),
-            "SHARED_DIR": str(shared), "DATA_DIR": str(data),
-        }  # fmt: skip
-        environment = {**os.environ, "PYTHONPATH": str(ROOT), **told, **self._environment}
+        settings = {
+            "ID": str(node),
+            "BIND": "127.0.0.1",
+            "PORT": str(self.client_ports[node]),
+            "CLUSTER": "load",
+            "CLUSTER_PORT": str(self.peer_ports[node]),
+            "PEERS": format_peers(self.peers_of(node)),
+            "SHARED_DIR": str(shared),
+            "DATA_DIR": str(data),
+        }
+        environment = {**os.environ, "PYTHONPATH": str(ROOT), **settings, **self._environment}
         with (self.directory / f"log{node}").open("ab") as log:
             command = [sys.executable, "-m", "node_runtime", "node"]
             self.running[node] = subprocess.Popen(command, env=environment, stdout=stdout or log, stderr=log)
