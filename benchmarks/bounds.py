@@ -138,11 +138,11 @@ def steady(directory: Path, seconds: float) -> Result:
             links.narrow(shape)
             before, began = cluster.status(0)["term"], time.monotonic()
             acked = _bulk(cluster, range(NODES), seconds)
-            used = links.busiest() / (time.monotonic() - began) / shape.rate
+            used = acked * TEXT / (time.monotonic() - began) / shape.rate
             cluster.form()
             changes = cluster.status(0)["term"] - before
         facts.append(fact(f"changes of leader in {seconds:,.0f} s at {mbit} Mbit/s", "", [changes], 0))
-        facts.append(fact(f"the busiest link meanwhile ({acked * TEXT / 1e6:,.0f} MB acknowledged)", "of its rate", [used]))
+        facts.append(fact(f"acknowledged meanwhile ({acked * TEXT / 1e6:,.0f} MB)", "of a link's rate", [used]))
     return {"facts": facts}
 
 
