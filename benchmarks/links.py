@@ -12,7 +12,7 @@ from typing import NamedTuple
 from benchmarks.procs import free_ports
 from node_runtime.client import background
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults import Fault
+from node_runtime.net.faults import FaultRequest
 from node_runtime.net.relay import Relay
 from node_runtime.protocol.config import Address
 
@@ -50,10 +50,6 @@ class ShapedLinks:
     def narrow(self, shape: Shape) -> None:
         """Give all links this shape from now on."""
         for kind, amount in (("rate", shape.mbit), ("delay", shape.delay_ms)):
-            fault = Fault.parse({"kind": kind, "amount": amount}, self._nodes)
+            fault = FaultRequest.parse({"kind": kind, "amount": amount}, self._nodes)
             for faults in self._relay.faults.values():
                 background.loop().call_soon_threadsafe(faults.add, fault, steady_ticks())
-
-    def busiest(self) -> int:
-        """The bytes that the busiest link has taken so far."""
-        return max(size for _, size in self._relay.traffic.values())

@@ -42,7 +42,7 @@ _POLL = 0.02
 _PROGRAMS = ("client", "bench", "ctl")  # what may be run beside the service
 
 
-class Refused(Exception):
+class RequestRefused(Exception):
     """The service is not in a state for that, or the request makes no sense."""
 
 
@@ -84,7 +84,7 @@ class Child:
         """
         with self._lock:
             if self.state == "paused" or not self._command:
-                raise Refused("it is paused" if self._command else "there is nothing to start")
+                raise RequestRefused("it is paused" if self._command else "there is nothing to start")
             if self.state != "running":
                 with self._log.open("ab", buffering=0) as log:
                     self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -97,7 +97,7 @@ class Child:
         """
         with self._lock:
             if self._process is None or self.state not in {"running", "paused"}:
-                raise Refused("it is not running")
+                raise RequestRefused("it is not running")
             self._process.send_signal(number)
             if number == signal.SIGSTOP:
                 os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -109,7 +109,7 @@ class Child:
         process = self._process
         if process is None:
             return
-        with contextlib.suppress(Refused):  # it has ended by itself
+        with contextlib.suppress(RequestRefused):  # it has ended by itself
             self.signal(signal.SIGTERM)
             self.signal(signal.SIGCONT)
         try:
@@ -159,7 +159,7 @@ class Supervisor:
             return {"ok": False, "error": f"op is {request.get('op')!r}. It must be one of {', '.join(self._deeds)}."}, b""
         try:
             return deed(request, body)
-        except (Refused, OSError, ValueError, TypeError) as error:
+        except (RequestRefused, OSError, ValueError, TypeError) as error:
             return {"ok": False, "error": str(error) or type(error).__name__, "kind": type(error).__name__}, b""
 
     def _done(self, deed: Callable[[], None]) -> Reply:
@@ -184,7 +184,7 @@ class Supervisor:
     def _admin(self, request: dict[str, object], _body: bytes) -> Reply:
         """Pass a request on to the node's admin socket."""
         if self._child.state != "running":
-            raise Refused(f"it is {self._child.state}")
+            raise RequestRefused(f"it is {self._child.state}")
         asked = request.get("request")
         if not isinstance(asked, dict):
             raise ValueError("`request` must be an object")
@@ -245,7 +245,7 @@ class Supervisor:
     def _clear(self, _request: dict[str, object], _body: bytes) -> Reply:
         """Remove everything but the log."""
         if self._child.state in {"running", "paused"}:
-            raise Refused("it is running")
+            raise RequestRefused("it is running")
         for path in self._root.iterdir():
             if path.is_dir() and not path.is_symlink():
                 shutil.rmtree(path)

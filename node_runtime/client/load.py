@@ -101,10 +101,10 @@ async def run_batch(
     try:
         with config.history.open("rb") as lines:
             progress = read_progress(lines, config.session)
-        decided_seq = await until(stop, _last_seq(config, progress.acked, credentials))
-        if decided_seq is None:
+        decided = await until(stop, _last_seq(config, progress.acked, credentials))
+        if decided is None:
             return False
-        progress = _plan(progress, decided_seq, config)
+        progress = _plan(progress, decided, config)
         history.begin(progress.first, None if config.messages is None else progress.last)
         return await _send(
             config, history, progress, latencies or Latencies(), enough or asyncio.Event(), stop, report, credentials
@@ -113,14 +113,14 @@ async def run_batch(
         history.close()
 
 
-def _plan(progress: Progress, decided_seq: int, config: LoadConfig) -> Progress:
+def _plan(progress: Progress, decided: int, config: LoadConfig) -> Progress:
     """The batch to send, given the history and the nodes' last number.
 
     If they know messages that the history does not, it is an older copy (a backup, `git stash pop`): go on behind them.
     """
-    if not progress.complete and decided_seq <= progress.invoked:
+    if not progress.complete and decided <= progress.invoked:
         return progress
-    start = max(decided_seq, progress.invoked)
+    start = max(decided, progress.invoked)
     last = MAX_SEQ if config.messages is None else start + config.messages
     if not progress.complete and start < progress.last:
         last = progress.last
@@ -211,13 +211,13 @@ async def _last_seq(config: LoadConfig, acked: int, credentials: Credentials) ->
 
     Raises: OutcomeUnknownError where the history has more.
     """
-    decided_seq = await ask_last_seq([address for _, address in config.nodes], config.session, config.cluster, credentials)
-    if decided_seq < acked:
+    decided = await ask_last_seq([address for _, address in config.nodes], config.session, config.cluster, credentials)
+    if decided < acked:
         raise OutcomeUnknownError(
-            f"{config.history} has acknowledgements up to {acked}, but the nodes know {decided_seq} messages: it belongs to another"
+            f"{config.history} has acknowledgements up to {acked}, but the nodes know {decided} messages: it belongs to another"
             " cluster, or the nodes' journals are an older copy; move it away"
         )
-    return decided_seq
+    return decided
 
 
 # --- the process ---

@@ -1,6 +1,6 @@
 """One client's connection: its state, its inbox, and the answers on their way out.
 
-What a connection does depends on its `State` alone, and `TRANSITIONS` is the whole of what can change that.
+What a connection does depends on its `ConnectionState` alone, and `TRANSITIONS` is the whole of what can change that.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _SECOND = 2  # periods of the gateway
 _FRAGMENT = 512  # bytes; a smaller read that completes no request counts as overhead
 
 
-class State(Enum):
+class ConnectionState(Enum):
     """What a connection is doing."""
 
     OPEN = auto()  # reads requests; at most half of one is in the inbox
@@ -40,7 +40,7 @@ class State(Enum):
     CLOSED = auto()  # not connected yet, or no more
 
 
-class Event(Enum):
+class ConnectionEvent(Enum):
     """What happens to a connection."""
 
     LEFT_OVER = auto()  # something in the inbox has to wait
@@ -52,26 +52,44 @@ class Event(Enum):
     CLOSES = auto()
 
 
-_ANY = {Event.IS_REFUSED: State.REFUSED, Event.CLOSES: State.CLOSED}
-TRANSITIONS: dict[State, dict[Event, State]] = {  # an event that is not listed changes nothing
-    State.OPEN: {Event.LEFT_OVER: State.WAITING, Event.CHOKES: State.CHOKED, Event.ENDS: State.ENDED, **_ANY},
-    State.WAITING: {Event.WORKED_OFF: State.OPEN, Event.CHOKES: State.CHOKED, Event.ENDS: State.ENDED, **_ANY},
-    State.CHOKED: {Event.SWALLOWS: State.WAITING, Event.ENDS: State.ENDED, **_ANY},
-    State.ENDED: _ANY,
-    State.REFUSED: {Event.CLOSES: State.CLOSED},
-    State.CLOSED: {},
+_ANY = {ConnectionEvent.IS_REFUSED: ConnectionState.REFUSED, ConnectionEvent.CLOSES: ConnectionState.CLOSED}
+TRANSITIONS: dict[ConnectionState, dict[ConnectionEvent, ConnectionState]] = {  # an event that is not listed changes nothing
+    ConnectionState.OPEN: {
+        ConnectionEvent.LEFT_OVER: ConnectionState.WAITING,
+        ConnectionEvent.CHOKES: ConnectionState.CHOKED,
+        ConnectionEvent.ENDS: ConnectionState.ENDED,
+        **_ANY,
+    },
+    ConnectionState.WAITING: {
+        ConnectionEvent.WORKED_OFF: ConnectionState.OPEN,
+        ConnectionEvent.CHOKES: ConnectionState.CHOKED,
+        ConnectionEvent.ENDS: ConnectionState.ENDED,
+        **_ANY,
+    },
+    ConnectionState.CHOKED: {
+        ConnectionEvent.SWALLOWS: ConnectionState.WAITING,
+        ConnectionEvent.ENDS: ConnectionState.ENDED,
+        **_ANY,
+    },
+    ConnectionState.ENDED: _ANY,
+    ConnectionState.REFUSED: {ConnectionEvent.CLOSES: ConnectionState.CLOSED},
+    ConnectionState.CLOSED: {},
 }
-_OPEN, _ENDED, _CLOSED = State.OPEN, State.ENDED, State.CLOSED  # for each message; an enum is slow to look them up
-_READS = State.OPEN, State.REFUSED  # tuples: the hash of an enum's member is a call
-_WORKS = State.OPEN, State.WAITING, State.ENDED
-_IS_OVER = State.REFUSED, State.CLOSED
+_OPEN, _ENDED, _CLOSED = (
+    ConnectionState.OPEN,
+    ConnectionState.ENDED,
+    ConnectionState.CLOSED,
+)  # for each message; an enum is slow to look them up
+_READS = ConnectionState.OPEN, ConnectionState.REFUSED  # tuples: the hash of an enum's member is a call
+_WORKS = ConnectionState.OPEN, ConnectionState.WAITING, ConnectionState.ENDED
+_IS_OVER = ConnectionState.REFUSED, ConnectionState.CLOSED
 
 
 class ClientConnection(asyncio.BufferedProtocol):
     """See `Sink` for what its conversation may ask of it."""
 
     def __init__(self, gateway: Gateway) -> None:
-        self.state = State.CLOSED
+        self.state = ConnectionState.CLOSED
         self.seen = gateway.period  # when something came or left last
         self._gateway = gateway
         self._transport: asyncio.Transport
@@ -89,7 +107,10 @@ class ClientConnection(asyncio.BufferedProtocol):
     # --- the event loop calls these ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport, self.state = cast("asyncio.Transport", transport), State.OPEN  # uvloop's is none by inheritance
+        self._transport, self.state = (
+            cast("asyncio.Transport", transport),
+            ConnectionState.OPEN,
+        )  # uvloop's is none by inheritance
         self._transport.set_write_buffer_limits(high=_CHOKED_AT)
         sock = transport.get_extra_info("socket")
         with contextlib.suppress(OSError):  # a client that hung up at once is told by connection_lost
@@ -99,7 +120,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.refuse(error_line("too_many", why, retry=True))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._happens(Event.CLOSES)
+        self._happens(ConnectionEvent.CLOSES)
         self._set_inbox(b"")
         self._gateway.drop(self)
 
@@ -137,16 +158,16 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._fragments += 1
 
     def eof_received(self) -> bool:
-        self._happens(Event.ENDS)
+        self._happens(ConnectionEvent.ENDS)
         self.work()
-        return self.state is State.ENDED and not self._is_settled()
+        return self.state is ConnectionState.ENDED and not self._is_settled()
 
     def pause_writing(self) -> None:
-        self._happens(Event.CHOKES)
+        self._happens(ConnectionEvent.CHOKES)
 
     def resume_writing(self) -> None:
-        if self.state is State.CHOKED:
-            self._happens(Event.SWALLOWS)
+        if self.state is ConnectionState.CHOKED:
+            self._happens(ConnectionEvent.SWALLOWS)
             self._wait_for_turn()
 
     # --- the gateway, the pacer and the conversation call these ---
@@ -161,13 +182,13 @@ class ClientConnection(asyncio.BufferedProtocol):
             return 0
         overhead = talk.overhead
         self._inbox = talk.feed(self._inbox, min(most, FIRST_SLICE + talk.added))
-        if self.state is State.ENDED and talk.rest is Rest.HALF:
+        if self.state is ConnectionState.ENDED and talk.rest is Rest.HALF:
             self._inbox = talk.end(self._inbox)
         if talk.rest is Rest.WHOLE:
             self._backlog_period = gateway.period
         elif len(self._inbox) < before and talk.overhead == overhead and gateway.period > self._backlog_period + 1:
             gateway.light_period = gateway.period
-        if self._inbox or self._counted or self.state is not State.OPEN or self in gateway.deadlines:
+        if self._inbox or self._counted or self.state is not ConnectionState.OPEN or self in gateway.deadlines:
             self._leave(talk.rest if self._inbox else Rest.HALF, before)
         elif self._out:
             self.write()
@@ -175,7 +196,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def go_on(self) -> None:
         """There is memory for the other half of a request."""
-        self._happens(Event.WORKED_OFF)
+        self._happens(ConnectionEvent.WORKED_OFF)
         self._gateway.expect(self)
 
     def is_waiting(self) -> bool:
@@ -185,7 +206,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def is_silent(self) -> bool:
         """Whether nothing is owed to the client, which has never said a word, or none for a second."""
         is_quiet = self._talk is None or self._gateway.period - self.seen > _SECOND
-        return is_quiet and self.state is not State.WAITING and not self.is_waiting()
+        return is_quiet and self.state is not ConnectionState.WAITING and not self.is_waiting()
 
     def was_useful(self) -> bool:
         """Whether a message of the client was written, or is about to be."""
@@ -193,7 +214,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def unread(self) -> int:
         """Bytes of answers that the client has not read."""
-        return 0 if self.state is State.CLOSED else self._transport.get_write_buffer_size()
+        return 0 if self.state is ConnectionState.CLOSED else self._transport.get_write_buffer_size()
 
     def reply(self, text: str) -> None:
         """See `Sink`."""
@@ -205,13 +226,13 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def refuse(self, text: str) -> None:
         """See `Sink`. Closing with unread input would reset the connection and lose the answer: let it drain first."""
-        has_ended = self.state is State.ENDED
+        has_ended = self.state is ConnectionState.ENDED
         self.reply(text)
         self.write()
-        if self.state is State.CLOSED:
+        if self.state is ConnectionState.CLOSED:
             return
         self._set_inbox(b"")
-        self._happens(Event.IS_REFUSED)
+        self._happens(ConnectionEvent.IS_REFUSED)
         if has_ended or not self._transport.can_write_eof():
             self._transport.close()
             return
@@ -223,9 +244,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Another client needs the place of this one, which has been silent for the longest time."""
         why = "this node had no room for more clients, and this one was silent for the longest time; connect again"
         self.reply(self._error("idle", why))
-        is_choked = self.state is State.CHOKED
+        is_choked = self.state is ConnectionState.CHOKED
         self.write()
-        self._happens(Event.IS_REFUSED)
+        self._happens(ConnectionEvent.IS_REFUSED)
         self.abort() if is_choked else self.close()  # no unread input will reset it
 
     def again(self) -> None:
@@ -259,12 +280,12 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         """End the connection after what is queued."""
-        if self.state is not State.CLOSED:
+        if self.state is not ConnectionState.CLOSED:
             self._transport.close()
 
     def abort(self) -> None:
         """End the connection at once."""
-        if self.state is not State.CLOSED:
+        if self.state is not ConnectionState.CLOSED:
             self._transport.abort()
 
     def overdue(self) -> None:
@@ -281,11 +302,11 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     # --- the rest is its own business ---
 
-    def _happens(self, event: Event) -> None:
+    def _happens(self, event: ConnectionEvent) -> None:
         """Change the state, and read from the socket or not, as it demands."""
         self.state = TRANSITIONS[self.state].get(event, self.state)
         is_reading = self.state in _READS
-        if is_reading != self._is_reading and self.state not in (State.ENDED, State.CLOSED):
+        if is_reading != self._is_reading and self.state not in (ConnectionState.ENDED, ConnectionState.CLOSED):
             self._is_reading = is_reading
             self._transport.resume_reading() if is_reading else self._transport.pause_reading()
 
@@ -314,14 +335,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         if rest is Rest.WHOLE:
             self._wait_for_turn()
         elif rest is Rest.LATER or (self._inbox and gateway.inboxes.has_to_wait(self)):
-            self._happens(Event.LEFT_OVER)
+            self._happens(ConnectionEvent.LEFT_OVER)
         else:
-            self._happens(Event.WORKED_OFF)
+            self._happens(ConnectionEvent.WORKED_OFF)
         if self._inbox or self in gateway.deadlines:
             self._watch(before)
         if self._out:
             self.write()
-        elif self.state is State.ENDED:
+        elif self.state is ConnectionState.ENDED:
             self._close_if_settled()
 
     def _set_inbox(self, data: bytes) -> None:
@@ -330,7 +351,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._gateway.inboxes.change(self, len(data), before)
 
     def _wait_for_turn(self) -> None:
-        self._happens(Event.LEFT_OVER)
+        self._happens(ConnectionEvent.LEFT_OVER)
         self._gateway.pacer.enqueue(self, is_limited=self._is_limited())
 
     def _is_limited(self) -> bool:
@@ -349,7 +370,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         gateway = self._gateway
         if gateway.token is not None and (self._talk is None or not self._talk.is_let_in):
             return  # whatever else it sends, it has to show the token in time
-        if not self._inbox or (self.state is State.WAITING and self not in gateway.inboxes.waiting):
+        if not self._inbox or (self.state is ConnectionState.WAITING and self not in gateway.inboxes.waiting):
             gateway.deadlines.pop(self, None)
         elif len(self._inbox) < before or self not in gateway.deadlines:
             gateway.expect(self)

@@ -41,7 +41,7 @@ class FaultError(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class FaultRequest:
     """A requested fault. `sources` and `targets` are nodes; The unit of `amount` and `jitter` depends on the kind."""
 
     kind: str
@@ -53,7 +53,7 @@ class Fault:
     seed: int | None = None
 
     @classmethod
-    def parse(cls, request: Mapping[str, Any], nodes: Iterable[NodeId]) -> Fault:
+    def parse(cls, request: Mapping[str, Any], nodes: Iterable[NodeId]) -> FaultRequest:
         """Read the admin's `{"op":"fault","kind":"cut","from":[0],"to":[1,2],"for_ms":500}`.
 
         No `from` or `to` means every node.
@@ -88,7 +88,7 @@ class Rule:
     """An active fault in this node: the peers whose messages it disturbs, the peers it ignores, and until when (ticks)."""
 
     number: int
-    fault: Fault
+    fault: FaultRequest
     sends_to: frozenset[NodeId]
     hears_not: frozenset[NodeId]
     until: int | None
@@ -146,7 +146,7 @@ class LinkFaults:
         self._last_due: dict[NodeId, int] = {}
         self.active = False
 
-    def add(self, fault: Fault, now: int) -> Rule | None:
+    def add(self, fault: FaultRequest, now: int) -> Rule | None:
         """Start a fault at tick `now`; None if it does not concern this node.
 
         Raises: FaultError when there are too many.
@@ -275,7 +275,7 @@ class FaultPanel:
         for request in requests if self._allowed else ():
             named = {*request["from"], *request.get("to", ())}
             with suppress(FaultError):  # another version made it
-                rule = self._faults.add(Fault.parse(request, self._nodes | named), now)
+                rule = self._faults.add(FaultRequest.parse(request, self._nodes | named), now)
                 restored += [] if rule is None else [rule.describe(now)]
         self._disturb(self._faults.handicap(now))
         return restored
@@ -304,7 +304,7 @@ class FaultPanel:
     def _start(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
         if not self._allowed:
             raise FaultError("fault injection is off. Start the cluster with `votesync up --faults`.")
-        rule = self._faults.add(Fault.parse(request, self._nodes), now)
+        rule = self._faults.add(FaultRequest.parse(request, self._nodes), now)
         self._disturb(self._faults.handicap(now))
         return {"ok": True, "applied": rule is not None, "fault": None if rule is None else rule.describe(now)}
 

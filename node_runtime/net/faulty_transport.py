@@ -7,7 +7,7 @@ import asyncio
 from node_runtime.clock import steady_ticks
 from node_runtime.net.delays import DelayQueue
 from node_runtime.net.faults import LinkFaults
-from node_runtime.net.narrow import Bottleneck, Gate
+from node_runtime.net.narrow import Bottleneck, RateGate
 from node_runtime.net.peer_link import MAX_QUEUE, LinkContext, Outbound, PeerLink
 from node_runtime.net.peers import PeerEvents
 from node_runtime.net.transport import Transport
@@ -91,7 +91,7 @@ class _FaultyOutbound(Outbound):
         super().abort()
 
     def _wrap(self, wire: asyncio.WriteTransport) -> asyncio.WriteTransport:
-        return Gate(self._link.bottleneck, wire, self)
+        return RateGate(self._link.bottleneck, wire, self)
 
     def _send_due(self) -> None:
         for data in self._delayed.take_due(steady_ticks()):

@@ -33,7 +33,7 @@ class Bottleneck:
     def __init__(self, faults: LinkFaults, peer: NodeId) -> None:
         self._faults = faults
         self._peer = peer
-        self._waiting: set[Gate] = set()
+        self._waiting: set[RateGate] = set()
         self._credit = 0.0  # bytes that could have been sent since `_then`
         self._then = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -42,14 +42,14 @@ class Bottleneck:
         """Whether there is a limit now."""
         return self._faults.active and self._faults.rate_to(self._peer, steady_ticks()) is not None
 
-    def wait(self, gate: Gate) -> None:
+    def wait(self, gate: RateGate) -> None:
         """Let this connection's data through bit by bit."""
         self._waiting.add(gate)
         if self._timer is None:
             self._credit, self._then = 0.0, steady_ticks()
             self._arm()
 
-    def forget(self, gate: Gate) -> None:
+    def forget(self, gate: RateGate) -> None:
         """The connection has nothing to send any more."""
         self._waiting.discard(gate)
 
@@ -63,7 +63,7 @@ class Bottleneck:
         if rate is not None:
             self._credit += (now - self._then) * rate
         self._then = now
-        gates = sorted(self._waiting, key=Gate.waiting)  # what the small ones leave is for the others
+        gates = sorted(self._waiting, key=RateGate.waiting)  # what the small ones leave is for the others
         for place, gate in enumerate(gates):
             share = gate.waiting() if rate is None else int(self._credit / (len(gates) - place))
             self._credit -= gate.release(share)
@@ -71,7 +71,7 @@ class Bottleneck:
             self._arm()
 
 
-class Gate(asyncio.WriteTransport):
+class RateGate(asyncio.WriteTransport):
     """Stands between a connection's writer and its socket."""
 
     def __init__(self, bottleneck: Bottleneck, wire: asyncio.WriteTransport, writer: Pausable) -> None:

@@ -21,7 +21,7 @@ from node_runtime.clock import steady_ticks
 from node_runtime.net.delays import DelayQueue
 from node_runtime.net.faults import LinkFaults
 from node_runtime.net.listener import Listener
-from node_runtime.net.narrow import Bottleneck, Gate
+from node_runtime.net.narrow import Bottleneck, RateGate
 from node_runtime.net.pieces import Piece, Pieces
 from node_runtime.platform import SHORTAGES
 from node_runtime.protocol.config import Address
@@ -241,7 +241,7 @@ class _Stream:
         self._faults = relay.faults[way[0]]
         self._source = source
         self._target = target
-        self._gate = Gate(relay.bottlenecks[way], target, self)
+        self._gate = RateGate(relay.bottlenecks[way], target, self)
         self._pieces = Pieces()
         self._waiting = deque[Piece]()  # not on its way yet
         self._delayed = DelayQueue(self.resume)  # on its way

@@ -38,7 +38,7 @@ def read_time(text: str) -> int:
     raise ClientProtocolError("bad_time", f"timestamp: must be a number from 0 to {MAX_TIME}", close=True)
 
 
-def read_message(data: bytes) -> tuple[int, str]:
+def read_text_message(data: bytes) -> tuple[int, str]:
     """The time and the body of one message.
 
     Raises: ClientProtocolError.
@@ -57,7 +57,7 @@ def read_message(data: bytes) -> tuple[int, str]:
     return read_time(stamp), body
 
 
-def cut(data: bytes) -> tuple[bytes, bytes] | None:
+def split_message(data: bytes) -> tuple[bytes, bytes] | None:
     """The first message of `data` and what follows it, or None while its end is missing."""
     boundary = _BOUNDARY.search(data)
     if boundary is not None:
@@ -98,7 +98,7 @@ class TextTalk:
             if self._is_asked:
                 return data
             data = data.lstrip()
-            parts = cut(data)
+            parts = split_message(data)
             if parts is None:
                 if len(data) > MAX_LINE:
                     self._refuse(ClientProtocolError("too_long", f"a message is longer than {MAX_LINE} bytes", close=True))
@@ -145,7 +145,7 @@ class TextTalk:
             self._refuse(ClientProtocolError(code, text, close=True))
 
     def _take(self, piece: bytes) -> None:
-        time, body = read_message(piece)
+        time, body = read_text_message(piece)
         is_again = self._message is not None and piece == self._bytes
         if not body or (is_again and self._is_done) or not (self._port.has_leader() and self._port.can_take()):
             self.overhead += 1

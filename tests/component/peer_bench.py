@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.faults import Fault, LinkFaults
+from node_runtime.net.faults import FaultRequest, LinkFaults
 from node_runtime.net.faulty_transport import FaultyTransport
 from node_runtime.net.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles
@@ -106,7 +106,7 @@ class FaultyPeer(Peer):
 
     def add_fault(self, now: int, **request: Any) -> None:
         """Start a fault here."""
-        self.faults.add(Fault.parse(request, self.config.peers), now)
+        self.faults.add(FaultRequest.parse(request, self.config.peers), now)
 
 
 def peers_of(count: int, kind: type[Peer] = Peer, **options: Any) -> list[Peer]:

@@ -122,8 +122,8 @@ def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_fo
             replies: list[dict[str, Any]] = []
             assert await send_lines(Order(((0, node.address),), "job", first=1), stream("a", "b"), replies.append)
             access = tmp_path / "team.votesync"
-            said = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
-            access.write_text(json.dumps(said))
+            fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
+            access.write_text(json.dumps(fields))
             batches = iter([b"no\x00\n", ODD.encode()])
             sent = partial(_from_anywhere, access, batches, None, "job", None, None, failover=True, timeout=LIMIT)
             answers = await asyncio.to_thread(lambda: list(sent()))

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from node_runtime.net import gateway, inboxes
-from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, State
+from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, ConnectionState
 from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE, Paced
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import OneNode
@@ -279,7 +279,7 @@ async def never_reading(node):
                 await asyncio.sleep(0.001)
 
         flooding = asyncio.ensure_future(flood())
-        await eventually(lambda: connection.state is State.CHOKED or flooding.done())
+        await eventually(lambda: connection.state is ConnectionState.CHOKED or flooding.done())
         flooding.cancel()
         await asyncio.gather(flooding, return_exceptions=True)
         yield connection

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults import Fault
+from node_runtime.net.faults import FaultRequest
 from node_runtime.net.relay import Relay
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
@@ -62,7 +62,9 @@ class Link:
             await asyncio.sleep(0.01)
 
     def fault(self, kind: str, source: int, target: int, **more: Any) -> None:
-        wanted = Fault.parse({"op": "fault", "kind": kind, "from": [source], "to": [target], "seed": 1, **more}, self.peers)
+        wanted = FaultRequest.parse(
+            {"op": "fault", "kind": kind, "from": [source], "to": [target], "seed": 1, **more}, self.peers
+        )
         self.relay.faults[source].add(wanted, steady_ticks())
 
     def heal(self) -> None:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import Fault
+from node_runtime.net.faults import FaultRequest
 from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
 from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, requests, starts_and_ends, victims
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, doubts_of, time_line
@@ -51,7 +51,7 @@ def test_every_schedule_stays_within_its_time_and_valid_ranges(seed: int, second
             assert chosen
             for request in requests(s, chosen, range(nodes)):
                 if request["from"] and request.get("to") != []:
-                    assert Fault.parse(request, range(nodes)).for_ms == pytest.approx(s.lasts * 1000, abs=1)
+                    assert FaultRequest.parse(request, range(nodes)).for_ms == pytest.approx(s.lasts * 1000, abs=1)
 
 
 def test_a_minute_has_every_kind_and_every_target_and_faults_overlap() -> None:

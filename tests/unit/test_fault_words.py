@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import Fault, FaultError, LinkFaults
+from node_runtime.net.faults import FaultError, FaultRequest, LinkFaults
 from votesync_cli.chaos.fault_words import EXAMPLES, KINDS, Injection, milliseconds, parse_fault
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
@@ -27,7 +27,7 @@ def dead_links(order: Injection, nodes: int = 5) -> set[tuple[int, int]]:
     machines = {node: LinkFaults(node, range(nodes)) for node in range(nodes)}
     for request in order.requests:
         for machine in machines.values():
-            machine.add(Fault.parse(request, range(nodes)), 0)
+            machine.add(FaultRequest.parse(request, range(nodes)), 0)
     for a, b in every:
         sent = machines[a].plan(b, 0) != []
         heard = not machines[b].deaf_to(a, 0)
@@ -101,7 +101,7 @@ def test_amounts(text: str, requests: list[dict[str, Any]]) -> None:
     assert [{key: value for key, value in request.items() if key != "op"} for request in found] == requests
     assert [request["op"] for request in found] == ["fault"] * len(found)
     for request in found:
-        Fault.parse(request, FIVE)
+        FaultRequest.parse(request, FIVE)
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_any_accepted_fault_is_valid_for_a_node(words: list[str], kind: str) -> 
         return
     for request in order.requests:
         try:
-            Fault.parse(request, FIVE)
+            FaultRequest.parse(request, FIVE)
         except FaultError as error:
             assert "amount" in str(error) or "jitter" in str(error), "only the size of a number is left to the node"  # noqa: PT017 - the one reason allowed
 

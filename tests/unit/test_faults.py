@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import INNER_KINDS, KINDS, MAX_RULES, Fault, FaultError, FaultPanel, Handicap, LinkFaults
+from node_runtime.net.faults import INNER_KINDS, KINDS, MAX_RULES, FaultError, FaultPanel, FaultRequest, Handicap, LinkFaults
 
 NODES = range(3)
 MS = 1000  # ticks
@@ -17,7 +17,7 @@ MS = 1000  # ticks
 def faults_of(node: int, *requests: dict[str, Any], now: int = 0, seed: int | None = None) -> LinkFaults:
     faults = LinkFaults(node, NODES, seed)
     for request in requests:
-        faults.add(Fault.parse({"op": "fault", **request}, NODES), now)
+        faults.add(FaultRequest.parse({"op": "fault", **request}, NODES), now)
     return faults
 
 
@@ -194,13 +194,13 @@ def test_faults_of_disks_and_clients_disturb_their_node_only() -> None:
 )
 def test_an_invalid_fault_request_is_rejected_with_the_valid_values(request_: dict[str, Any], words: str) -> None:
     with pytest.raises(FaultError, match=words):
-        Fault.parse({"op": "fault", **request_}, NODES)
+        FaultRequest.parse({"op": "fault", **request_}, NODES)
 
 
 def test_the_number_of_faults_is_limited() -> None:
     faults = faults_of(0, *({"kind": "cut"} for _ in range(MAX_RULES)))
     with pytest.raises(FaultError, match="Heal some first"):
-        faults.add(Fault.parse({"kind": "cut"}, NODES), 0)
+        faults.add(FaultRequest.parse({"kind": "cut"}, NODES), 0)
 
 
 def test_the_panel_starts_lists_and_heals() -> None:

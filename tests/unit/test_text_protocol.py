@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.client_port import Replies
-from node_runtime.net.text_protocol import TextTalk, read_message, read_time
+from node_runtime.net.text_protocol import TextTalk, read_text_message, read_time
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import MAX_TIME, Message
 
@@ -235,7 +235,7 @@ def test_garbage_gets_one_error_line_and_closes_the_connection(data: bytes) -> N
 @given(st.binary(max_size=100))
 def test_any_body_is_one_block_or_rejected(body: bytes) -> None:
     try:
-        _, text = read_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")
+        _, text = read_text_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")
     except ClientProtocolError:
         return
     assert text.encode() == body
