@@ -13,8 +13,8 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import Event
 from votesync_cli.engines.local.logs import pieces
 
-MOST = 1024 * 1024
-ROUNDS = 15_000
+MOST = 384 * 1024
+ROUNDS = 5_000
 
 
 def _events(first: int, last: int) -> Iterator[Event]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ from node_runtime.protocol.codec import MAX_FRAME, encode_answer, encode_early_h
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
 from tests.component.peer_bench import FaultyPeer, Peer, each_loop, free_addresses, peers_of, vote
-from tests.waiting import eventually, run
+from tests.waiting import LIMIT, eventually, run
 
 
 def big(size: int) -> Forward:
@@ -261,20 +260,22 @@ def test_rule_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit(loop
 @each_loop
 def test_a_slow_reader_is_not_disconnected(loop: str) -> None:
     async def main() -> None:
-        one, _ = peers_of(2, sweep_seconds=0.2)
+        one, _ = peers_of(2, sweep_seconds=LIMIT)  # the test sweeps, however slow the machine is
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as slow:
             async with one:
                 events = asyncio.get_running_loop()
                 connection, bulk = await dialled_by(one, slow)
-                for _ in range(2):  # the kernel takes some of it
-                    one.say(1, *[big(1_000_000)] * 3)
-                start = one.transport.links()[1].queued
-                assert start > 1_000_000
-                began = time.monotonic()
-                while one.transport.links()[1].queued:
-                    await events.sock_recv(connection, 50_000)
-                    await asyncio.sleep(0.02)
-                assert time.monotonic() - began > 0.2 * STALLED_SWEEPS
+                link = one.transport._links[1]
+                link._connections[0]._wire.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
+                one.say(1, *[big(1_000_000)] * 3)
+                for _ in range(2 * STALLED_SWEEPS):
+                    before = link.queued()
+                    while link.queued() >= before:
+                        await events.sock_recv(connection, 10_000)
+                        await asyncio.sleep(0)
+                    link.sweep()
+                    assert link.queued() > 0
                 assert one.links == [(1, True)]
                 connection.close()
                 bulk.close()

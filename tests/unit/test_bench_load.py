@@ -61,9 +61,7 @@ def test_no_line_exceeds_the_limit_of_a_node(size: int) -> None:
     wire = VotesyncWire("a-session", size)
     lines = wire.requests(2000).splitlines()
     assert max(map(len, lines)) <= 64 * 1024
-    seqs = [
-        json.loads(line)["seq"] + place for line in lines for place in range(len(json.loads(line).get("messages", ["one"])))
-    ]
+    seqs = [request["seq"] + place for request in map(json.loads, lines) for place in range(len(request["messages"]))]
     assert seqs == list(range(1, 2001))
 
 

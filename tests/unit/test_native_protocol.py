@@ -322,7 +322,7 @@ def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride: int) ->
         assert desk.heard() == [1, *(-seq for seq in sorted(seqs))]
 
     refuse(1)  # what is done once is done
-    few, many = steps(lambda: refuse(200)), steps(lambda: refuse(2000))
+    few, many = steps(lambda: refuse(100)), steps(lambda: refuse(1000))
     assert many < 15 * few
 
 

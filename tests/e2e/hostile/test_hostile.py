@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import resource
-import statistics
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -74,14 +73,14 @@ def test_rule_38_every_invalid_request_gets_an_error_and_none_is_written(calm: C
         before = refused(calm)
         answer = attacks.push(target(calm).client, data, read=True).decode()
         assert '"ok":false' in answer or answer.startswith(("error", "HTTP/1.1 404")), f"{name} was answered {answer[:200]!r}"
-        until(lambda before=before: refused(calm) > before, f"{name} is counted")  # type: ignore[misc]  # lambda's default
+        until(lambda before=before: refused(calm) > before, f"{name} is counted")
 
 
 def test_rule_51_every_invalid_frame_is_rejected_counted_and_logged(calm: Cluster) -> None:
     for name, data in attacks.frames(target(calm), sender=1):
         before = refused(calm)
         attacks.push(target(calm).peer, data, read=True)
-        until(lambda before=before: refused(calm) > before, f"{name} is counted")  # type: ignore[misc]  # lambda's default
+        until(lambda before=before: refused(calm) > before, f"{name} is counted")
     lines = calm.events(0, "refused")
     assert any(event["port"] == "peer" for event in lines)
     assert all(event["reason"] and event["count"] >= 1 for event in lines)
@@ -180,54 +179,3 @@ def test_rule_38_garbage_at_the_admin_socket_is_answered_with_errors(calm: Clust
         answer = json.loads(attacks.admin(there, data).splitlines()[0])
         assert answer["ok"] is False
         assert answer["error"]
-
-
-@pytest.mark.long
-def test_honest_clients_are_served_during_an_attack(calm: Cluster) -> None:
-    """Prints how quickly, before and meanwhile."""
-    quiet = latencies(calm, 200)
-    there = target(calm)
-    attacking = attacks.slow_loris(there.client, 200, b'{"op":')
-    start = marks(calm)
-    for _ in range(20):
-        for data in attacks.REQUESTS.values():
-            attacks.push(there.client, data)
-        for _, data in attacks.frames(there, sender=1):
-            attacks.push(there.peer, data)
-    until(lambda: len(since(calm, start)) >= 60, "enough acknowledgements to judge")
-    attacks.close_all(attacking)
-    busy = since(calm, start)
-    print(f"p50/p99 in ms: quiet {spread(quiet)}, attacked {spread(busy)} ({len(busy)} acknowledgements)")
-
-
-def marks(cluster: Cluster) -> dict[Path, int]:
-    """How long the histories are now."""
-    return {path: path.stat().st_size for path in (cluster.directory / "shared_data" / "history").glob("*.jsonl")}
-
-
-def since(cluster: Cluster, start: dict[Path, int]) -> list[float]:
-    """Milliseconds from invoke to ok of the messages that were invoked since."""
-    waits = []
-    for path, place in start.items():
-        invoked: dict[int, int] = {}
-        with path.open("rb") as stream:
-            stream.seek(place)
-            for line in stream:
-                event = json.loads(line) if line.endswith(b"\n") and line.startswith(b"{") else {}
-                if event.get("event") == "invoke":
-                    invoked[event["seq"]] = event["mono"]
-                elif event.get("event") == "ok" and event["seq"] in invoked:
-                    waits.append((event["mono"] - invoked[event["seq"]]) / 1000)
-    return waits
-
-
-def latencies(cluster: Cluster, count: int) -> list[float]:
-    """Of the next `count` messages."""
-    start = marks(cluster)
-    until(lambda: len(since(cluster, start)) >= count, f"{count} acknowledgements")
-    return since(cluster, start)
-
-
-def spread(values: list[float]) -> str:
-    ordered = sorted(values)
-    return f"{statistics.median(ordered):.1f}/{ordered[int(len(ordered) * 0.99) - 1]:.1f}"

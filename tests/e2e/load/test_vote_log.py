@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import signal
 from pathlib import Path
@@ -11,11 +12,19 @@ import pytest
 from node_runtime.protocol import votelog
 from tests.e2e.load.nodes import Nodes
 
-MESSAGES = 1500  # more than a pipe's buffer holds events of
+CAN_SHRINK = hasattr(fcntl, "F_SETPIPE_SZ")
+MESSAGES = 200 if CAN_SHRINK else 1500  # more than a pipe's buffer holds events of
+
+
+def small_pipe():
+    reader, writer = os.pipe()
+    if CAN_SHRINK:
+        fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
+    return reader, writer
 
 
 def test_rule_70_a_node_with_unread_output_keeps_running(tmp_path: Path) -> None:
-    reader, writer = os.pipe()
+    reader, writer = small_pipe()
     with Nodes(tmp_path, 1) as nodes, os.fdopen(reader, "rb") as output:
         nodes.start(0, stdout=writer)
         os.close(writer)
@@ -30,7 +39,7 @@ def test_rule_70_a_node_with_unread_output_keeps_running(tmp_path: Path) -> None
 
 
 def test_rule_70_a_node_with_unread_output_can_stop(tmp_path: Path) -> None:
-    reader, writer = os.pipe()
+    reader, writer = small_pipe()
     with Nodes(tmp_path, 1) as nodes, os.fdopen(reader, "rb"):
         nodes.start(0, stdout=writer)
         os.close(writer)
