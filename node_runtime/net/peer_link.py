@@ -57,49 +57,40 @@ class PeerLink:
         self.sent = self.dropped = self.dials = 0
         self.error = "not connected yet"
         self.addresses: tuple[Address, ...] = (address,)
-        self._connections: tuple[Outbound, Outbound] | None = None  # the second one for bulk data
+        self.connections: tuple[Outbound, Outbound] | None = None  # the second one for bulk data
         self._busy = False  # as last reported to the driver
 
     @property
     def is_up(self) -> bool:
         """Whether both connections are up."""
-        return self._connections is not None
+        return self.connections is not None
 
     @property
     def level(self) -> int:
         """The highest level of the log that the peer can follow; 0 while the link is down."""
-        return 0 if self._connections is None else self._connections[0].level
-
-    def put(self, data: bytes, *, bulk: bool) -> None:
-        """Queue a frame."""
-        if self.is_early:
-            data = to_early(data)
-        if self._connections is None:
-            self.dropped += 1
-        elif data:
-            self._connections[bulk].put(data)
+        return 0 if self.connections is None else self.connections[0].level
 
     def report_congestion(self) -> None:
         """Tell the driver when the link becomes too busy for more bulk data, and when it no longer is."""
-        is_busy = self._connections is not None and self._connections[1].is_congested()
+        is_busy = self.connections is not None and self.connections[1].is_congested()
         if is_busy != self._busy:
             self._busy = is_busy
             self.context.reports.busy(self.peer, is_busy)
 
     def queued(self) -> int:
         """Bytes that the kernel has not taken yet."""
-        return sum(connection.queued() for connection in self._connections or ())
+        return sum(connection.queued() for connection in self.connections or ())
 
     def sweep(self) -> None:
         """Close the link if it has queued data but makes no progress, or if the peer has been updated."""
-        if self._connections is not None and self.is_early != (self.peer in self.context.early):
+        if self.connections is not None and self.is_early != (self.peer in self.context.early):
             self._down("the peer speaks another version now")
-        if any(connection.is_stalled() for connection in self._connections or ()):
+        if any(connection.is_stalled() for connection in self.connections or ()):
             self._down("the peer does not read")
 
     def hang_up(self) -> None:
         """Close both connections once the written data is sent."""
-        for connection in self._connections or ():
+        for connection in self.connections or ():
             connection.close()
 
     async def keep(self) -> None:
@@ -122,7 +113,7 @@ class PeerLink:
 
     def lost(self, connection: Outbound, error: str) -> None:
         """A connection has ended."""
-        if self._connections is not None and connection in self._connections:
+        if self.connections is not None and connection in self.connections:
             self._down(error)
 
     def refuse(self, problem: str) -> None:
@@ -132,7 +123,7 @@ class PeerLink:
     def recheck(self) -> None:
         """Close the link if the other side has been expelled."""
         try:
-            for connection in self._connections or ():
+            for connection in self.connections or ():
                 connection.check()
         except PeerProtocolError as error:
             self.refuse(str(error))
@@ -141,7 +132,7 @@ class PeerLink:
     def expect(self, journal: bytes) -> None:
         """The node with this journal has the seat now: leave any other one (rule 88)."""
         self._journal = journal
-        if self._connections is not None and self._is_former(self._answering):
+        if self.connections is not None and self._is_former(self._answering):
             self._down("another node has its seat now")
 
     def _is_former(self, journal: bytes) -> bool:
@@ -209,7 +200,7 @@ class PeerLink:
 
     def _up(self, connections: tuple[Outbound, Outbound]) -> asyncio.Future[None]:
         """Use these connections; returns a future that is done when the link is down."""
-        self._connections = connections
+        self.connections = connections
         self._ended = asyncio.get_running_loop().create_future()
         self.error = ""
         self.context.reports.link(self.peer, True)
@@ -217,7 +208,7 @@ class PeerLink:
 
     def _down(self, error: str) -> None:
         """Drop the queues of both connections: a new link starts with empty ones."""
-        connections, self._connections = self._connections or (), None
+        connections, self.connections = self.connections or (), None
         self.error = error
         _abort_all(connections)
         self._busy = False
@@ -260,6 +251,8 @@ class Outbound(asyncio.Protocol):
 
     def put(self, data: bytes) -> None:
         """Queue a frame if there is room; an empty queue has room for the largest frame."""
+        if self._link.is_early and not (data := to_early(data)):
+            return
         if self._is_paused or self._pending + len(data) > MAX_QUEUE:
             waiting = self._pending + self._buffered()
             if waiting and waiting + len(data) > MAX_QUEUE:

@@ -100,8 +100,13 @@ class Transport:
         """Queue the same message for several peers; it is encoded once."""
         data = encode_frame(self._tag, self._me, message)
         for peer in peers:
-            if peer in self._links:  # otherwise a member whose address this node does not know yet
-                self._links[peer].put(data, bulk=bulk)
+            link = self._links.get(peer)
+            if link is None:
+                continue  # a member whose address this node does not know yet
+            if link.connections is None:
+                link.dropped += 1
+            else:
+                link.connections[bulk].put(data)
 
     def flush(self) -> None:
         """Write what was queued: one write for each connection."""

@@ -134,7 +134,7 @@ class Wire:
         return self.sock if name == "socket" else None
 
     def write(self, data: bytes) -> None:
-        assert read_answer(data, TAG) == (0, ANY_JOURNAL, "")
+        assert read_answer(data, TAG)[:3] == (0, ANY_JOURNAL, "")
 
     def abort(self) -> None:
         self.aborted = True

@@ -144,9 +144,9 @@ MUTANTS = (
     Mutant(
         "one connection for all frames",
         "63",
-        "net/peer_link.py",
-        "self._connections[bulk].put(data)",
-        "self._connections[True].put(data)",
+        "net/transport.py",
+        "link.connections[bulk].put(data)",
+        "link.connections[True].put(data)",
         (TRANSPORT,),
     ),
     Mutant(
