@@ -288,7 +288,7 @@ async def never_reading(node):
 
 def test_rule_52_a_client_that_never_reads_is_not_read_either():
     async def work():
-        async with OneNode() as node, never_reading(node) as connection:
+        async with OneNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
             assert 0 < connection.unread() < MAX_UNREAD
 
     run(work())
@@ -298,7 +298,7 @@ def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
 
     async def work():
-        async with OneNode() as node, never_reading(node):
+        async with OneNode(half_line_s=LIMIT) as node, never_reading(node):
             period = node.gateway.period
             await eventually(lambda: node.gateway.period > period)
             assert node.refused == ["slow_reader"]
