@@ -1,12 +1,9 @@
 """Run `votesync` inside the test's own process, which saves the start of a Python."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
 import tempfile
-from pathlib import Path
 from subprocess import CompletedProcess
 from unittest import mock
 
@@ -15,7 +12,7 @@ import pytest
 from votesync_cli.app import main
 
 
-def votesync(directory: Path, *words: str, code: int | None = 0, **environment: str) -> CompletedProcess[str]:
+def votesync(directory, *words, code=0, **environment):
     """Run a verb in a directory and check its exit code. Its output goes to files, so it looks like that of a pipe."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_") and name != "NO_COLOR"}
     with contextlib.ExitStack() as stack:

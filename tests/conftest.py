@@ -1,7 +1,5 @@
 """Settings for all tests, however they are started."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -27,7 +25,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items):
     """Tests that share a fixture of their module stay with one worker; every other test goes to whichever worker is free."""
     for item in items:
         assert isinstance(item, pytest.Function)
@@ -36,7 +34,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
 
-def unavailable(reason: str) -> None:
+def unavailable(reason):
     """Skip a test that needs Docker, or fail it where Docker is required."""
     if os.environ.get("VOTESYNC_REQUIRE_DOCKER") == "1":
         pytest.fail(f"VOTESYNC_REQUIRE_DOCKER=1, but {reason}")

@@ -1,14 +1,9 @@
 """Tests with very many cases: `make test` tries a few of them, `make long` the others."""
 
-from __future__ import annotations
-
-from collections.abc import Sequence
-from typing import Any
-
 import pytest
 
 
-def mostly_long(cases: Sequence[Any], keep: int) -> list[Any]:
+def mostly_long(cases, keep):
     """The cases as parameters; all but `keep` of them, evenly spread, are marked as `long`."""
     kept = {len(cases) * (2 * number + 1) // (2 * keep) for number in range(keep)}
     return [

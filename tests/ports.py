@@ -1,7 +1,5 @@
 """Ports for servers that a test starts, stops and starts again."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import socket
@@ -15,7 +13,7 @@ _RANGE = 500
 _locks: list[IO[str]] = []
 
 
-def _own_range() -> int:
+def _own_range():
     """The first port of a range that no other test process uses until this one ends.
 
     The system uses ports from 32768 up for outgoing connections, and one of those could take the port of a node that is down.
@@ -34,7 +32,7 @@ RESERVED = range(FIRST, FIRST + 50)  # for tests that count ports themselves
 _numbers: Iterator[int] = cycle(range(FIRST + 50, FIRST + _RANGE))
 
 
-def free_port() -> int:
+def free_port():
     """The next port of loopback that nobody uses."""
     for port in _numbers:
         with contextlib.suppress(OSError), socket.socket() as probe:
@@ -43,6 +41,6 @@ def free_port() -> int:
     raise AssertionError("the numbers never end")
 
 
-def free_ports(count: int) -> list[int]:
+def free_ports(count):
     """Several of them, all different."""
     return [free_port() for _ in range(count)]

@@ -1,14 +1,12 @@
 """`python -m tests.run_all TARGET…`: runs one target after the other, continues after a failure, and prints a summary table."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 import time
 
 
-def main(targets: list[str]) -> int:
+def main(targets):
     """Each target is what follows `make`, such as `unit` or `soak SECONDS=600`. Returns 1 if any of them failed."""
     table = []
     for target in targets:

@@ -1,16 +1,12 @@
 """Waiting for conditions. The limit says nothing about speed: it ends a test whose condition never comes true."""
 
-from __future__ import annotations
-
 import asyncio
 import time
-from collections.abc import Callable, Coroutine
-from typing import Any
 
 LIMIT = 180.0  # seconds; a busy machine may be ten times slower than a quiet one
 
 
-def until(condition: Callable[[], object], what: str) -> None:
+def until(condition, what):
     """Wait until `condition` holds; the test fails with `what` if it never does."""
     deadline = time.monotonic() + LIMIT
     while not condition():
@@ -18,13 +14,13 @@ def until(condition: Callable[[], object], what: str) -> None:
         time.sleep(0.02)
 
 
-async def eventually(condition: Callable[[], object]) -> None:
+async def eventually(condition):
     """Let the event loop run until `condition` holds; the limit is that of `run`."""
     while not condition():
         await asyncio.sleep(0.002)
 
 
-def run(work: Coroutine[Any, Any, None], loop: str = "asyncio") -> None:
+def run(work, loop="asyncio"):
     """Run a test in a fresh event loop, `asyncio` or `uvloop`."""
     factory = asyncio.new_event_loop
     if loop == "uvloop":

@@ -1,7 +1,5 @@
 """A minimal Docker Engine on a real UNIX socket: it gives the answers that a test defines, and records the requests."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
@@ -10,10 +8,9 @@ import socketserver
 import struct
 import tempfile
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from typing import Any
 from urllib.parse import unquote
 
 from votesync_cli.engines.docker.engine import DockerEngine
@@ -25,9 +22,8 @@ class Exchange(BaseHTTPRequestHandler):
     """One request; a test's answer calls `say`, `fail` or `stream`."""
 
     protocol_version = "HTTP/1.1"
-    server: _Server
 
-    def handle_any(self) -> None:
+    def handle_any(self):
         """Find the answer for this request."""
         self.path = re.sub(r"^/v[\d.]+", "", unquote(self.path))
         self.body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
@@ -42,7 +38,7 @@ class Exchange(BaseHTTPRequestHandler):
 
     do_GET = do_POST = do_DELETE = handle_any  # the names are the base class's
 
-    def say(self, value: object, status: int = 200) -> None:
+    def say(self, value, status=200):
         """Answer with JSON."""
         data = b"" if status == 204 else json.dumps(value).encode()
         self.send_response(status)
@@ -51,16 +47,16 @@ class Exchange(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(data)
 
-    def fail(self, status: int, message: str) -> None:
+    def fail(self, status, message):
         """Answer with an error, as the engine does."""
         self.say({"message": message}, status)
 
-    def hang_up(self) -> None:
+    def hang_up(self):
         """Cut the connection without an answer."""
         self.close_connection = True
         self.connection.shutdown(socket.SHUT_RDWR)
 
-    def stream(self, pieces: Iterable[bytes]) -> None:
+    def stream(self, pieces):
         """Answer with chunks, each sent immediately, until there are no more or the client disconnects."""
         self.send_response(200)
         self.send_header("Transfer-Encoding", "chunked")
@@ -74,30 +70,29 @@ class Exchange(BaseHTTPRequestHandler):
         except OSError:
             self.close_connection = True
 
-    def log_message(self, format: str, *args: Any) -> None:
+    def log_message(self, format, *args):
         """Say nothing on stderr."""
 
 
 class _Server(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
     daemon_threads = True
     block_on_close = False
-    fake: FakeDocker
 
-    def get_request(self) -> tuple[Any, Any]:
+    def get_request(self):
         connection, _ = super().get_request()
         return connection, ("docker", 0)
 
-    def handle_error(self, request: Any, client_address: Any) -> None:
+    def handle_error(self, request, client_address):
         """A client that hangs up in the middle is part of the tests."""
 
 
 class FakeDocker:
     """Use as a context manager; `engine()` is a DockerEngine that talks to it."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.lock = threading.Lock()
-        self.asked: list[str] = []
-        self.routes: list[tuple[str, re.Pattern[str], Answer]] = []
+        self.asked = []
+        self.routes = []
         self.directory = Path(tempfile.mkdtemp(prefix="vs-docker-"))  # short: a socket's path has 107 bytes at most
         self.on("GET", "/version", {"ApiVersion": "1.41", "MinAPIVersion": "1.12"})
         self.on("GET", "/info", {"ServerVersion": "20.10.24", "SecurityOptions": [], "OperatingSystem": "Debian"})
@@ -105,40 +100,40 @@ class FakeDocker:
         self.on("GET", "/networks", [])
 
     @property
-    def host(self) -> str:
+    def host(self):
         """What DOCKER_HOST is to be."""
         return f"unix://{self.directory}/docker.sock"
 
-    def on(self, method: str, pattern: str, answer: Answer | object) -> None:
+    def on(self, method, pattern, answer):
         """Set the answer to a request; a value that is not callable is sent as JSON."""
-        reply: Answer = answer if callable(answer) else lambda exchange: exchange.say(answer)
+        reply = answer if callable(answer) else lambda exchange: exchange.say(answer)
         with self.lock:
             self.routes.append((method, re.compile(pattern + r"(\?|$)"), reply))
 
-    def engine(self) -> DockerEngine:
+    def engine(self):
         """An engine on this socket."""
         import docker
 
         return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), "20.10.24", rootless=False, own_kernel=True)
 
-    def __enter__(self) -> FakeDocker:
+    def __enter__(self):
         self._server = _Server(str(self.directory / "docker.sock"), Exchange)
         self._server.fake = self
         threading.Thread(target=self._server.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True).start()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_):
         self._server.shutdown()
         self._server.server_close()
         shutil.rmtree(self.directory)
 
 
-def frame(text: str, stream: int = 1) -> bytes:
+def frame(text, stream=1):
     """A piece of a log as the engine sends it."""
     data = text.encode()
     return struct.pack(">BxxxL", stream, len(data)) + data
 
 
-def stamp(second: int, nano: int = 0) -> str:
+def stamp(second, nano=0):
     """A time of the engine: so many seconds into an hour of 2026."""
     return f"2026-11-23T23:{second // 60:02}:{second % 60:02}.{nano:09}Z"

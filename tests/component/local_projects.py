@@ -1,7 +1,5 @@
 """Small projects for the local engine, with a few lines of Python as services instead of nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -11,11 +9,9 @@ from pathlib import Path
 import psutil
 
 from tests.ports import RESERVED
-from votesync_cli.engines.base import Observed
-from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.engines.local.processes import marked
 from votesync_cli.project.project_files import make_directory, owner_of
-from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Port, Role, Service
+from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Service
 
 # Announces its start, then waits forever; on SIGTERM it prints a last word and exits with 0.
 WAITER = """
@@ -28,7 +24,7 @@ while True:
 STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True)\nwhile True: signal.pause()"
 
 
-def service(name: str, code: str, directory: Path, *, id: int = 0, role: Role = "client", **said: str) -> Service:
+def service(name, code, directory, *, id=0, role="client", **said):
     """A service whose process is `python -c code`."""
     return Service(
         name=name,
@@ -44,9 +40,7 @@ def service(name: str, code: str, directory: Path, *, id: int = 0, role: Role = 
     )
 
 
-def node(
-    directory: Path, id: int, code: str = WAITER, *, ports: tuple[Port, ...] = (), sick: bool = False, **said: str
-) -> Service:
+def node(directory, id, code=WAITER, *, ports=(), sick=False, **said):
     """A service that looks like a node; `sick` gives it a health check that fails immediately."""
     said = {"PORT": str(RESERVED[id]), "CLUSTER_PORT": str(RESERVED[25 + id]), **said}
     made = service(f"cluster_sync_{id + 1}", code, directory, id=id, role="node", **said)
@@ -54,12 +48,12 @@ def node(
     return Service(**{**values, "ports": ports, "healthcheck": Healthcheck(("true",), start_period=0.0) if sick else None})
 
 
-def project(directory: Path, *services: Service, name: str = "toy") -> ComposeProject:
+def project(directory, *services, name="toy"):
     """A project of these services."""
     return ComposeProject(name, directory, directory / "compose.yml", services)
 
 
-def start_all(engine: LocalEngine, made: ComposeProject) -> None:
+def start_all(engine, made):
     """What `up` does, without waiting for anything."""
     engine.prepare(made, lambda _: None)
     for one in made.services:
@@ -69,26 +63,26 @@ def start_all(engine: LocalEngine, made: ComposeProject) -> None:
     engine.close()
 
 
-def remove_all(engine: LocalEngine, made: ComposeProject) -> None:
+def remove_all(engine, made):
     """What `down` does."""
     for seen in engine.observe(made):
         engine.remove(made, seen.service)
     engine.teardown(made)
 
 
-def seen(engine: LocalEngine, made: ComposeProject, name: str) -> Observed:
+def seen(engine, made, name):
     """One service as the engine finds it."""
     return next(one for one in engine.observe(made) if one.service == name)
 
 
-def is_alive(pid: int) -> bool:
+def is_alive(pid):
     """Whether a process with this pid runs (one that waits to be reaped does not)."""
     with contextlib.suppress(psutil.NoSuchProcess):
         return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
     return False
 
 
-def sweep(directory: Path) -> None:
+def sweep(directory):
     """Stop everything that a test left running under a directory, and report it."""
     left = marked(f"{directory}/")
     for one in left:
@@ -96,17 +90,17 @@ def sweep(directory: Path) -> None:
     assert left == [], "nothing may be left running"
 
 
-def log_of(made: ComposeProject, name: str) -> str:
+def log_of(made, name):
     """What a service has written so far."""
     path = made.state_dir / "local" / made.name / f"{name}.log"
     return path.read_text() if path.exists() else ""
 
 
-def file_of(made: ComposeProject) -> Path:
+def file_of(made):
     """The engine's state file."""
     return made.state_dir / "local" / made.name / "state.json"
 
 
-def descriptors(pid: int) -> list[str]:
+def descriptors(pid):
     """Where the descriptors of a process lead."""
     return sorted(os.readlink(entry) for entry in Path(f"/proc/{pid}/fd").iterdir())

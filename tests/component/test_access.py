@@ -1,9 +1,6 @@
 """The addresses that `votesync access` gives to clients on other machines."""
 
-from __future__ import annotations
-
 import contextlib
-from pathlib import Path
 
 from tests.component.local_projects import node, project
 from votesync_cli.commands.access import _guard_output, client_addresses
@@ -11,7 +8,7 @@ from votesync_cli.engines.base import Observed
 from votesync_cli.project.services import Port
 
 
-def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path: Path) -> None:
+def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):
     made = project(tmp_path, *[node(tmp_path, each, ports=(Port(5000, 5900 + each, "0.0.0.0"),)) for each in range(2)])
     found = [
         Observed("cluster_sync_1", "node", 0, "running", client_address="127.0.0.1:5900"),
@@ -21,13 +18,13 @@ def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path: Path
     assert dict(client_addresses(made, found, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
 
 
-def test_a_node_whose_port_the_engine_chooses_is_left_out_while_it_is_stopped(tmp_path: Path) -> None:
+def test_a_node_whose_port_the_engine_chooses_is_left_out_while_it_is_stopped(tmp_path):
     made = project(tmp_path, node(tmp_path, 0, ports=(Port(5000, 0),)), node(tmp_path, 1))
     found = [Observed(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
     assert dict(client_addresses(made, found, None, is_open=True)) == {}
 
 
-def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path: Path) -> None:
+def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):
     for name, before, mode in ("new", "", 0o600), ("log", "earlier lines", 0o644):
         (tmp_path / name).write_text(before)
         (tmp_path / name).chmod(0o644)

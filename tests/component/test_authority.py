@@ -1,7 +1,5 @@
 """Certificates from the authority, in real handshakes: who gets in, and what the other side learns of them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl
@@ -12,16 +10,16 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.config import TlsFiles
-from node_runtime.tls import Identity, TlsError, client_context, identity, server_context
-from votesync_cli.project.authority import Authority, open_authority
+from node_runtime.tls import TlsError, client_context, identity, server_context
+from votesync_cli.project.authority import open_authority
 from votesync_cli.project.services import ComposeProject
 
 
-def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[Identity, Identity]:
+def shake_hands(server, client):
     """What the server learns of the client, and the client of the server."""
     ends = socket.socketpair()
 
-    def side(end: socket.socket, context: ssl.SSLContext, *, is_server: bool) -> Identity:
+    def side(end, context, *, is_server):
         with context.wrap_socket(end, server_side=is_server) as secured:
             if is_server:
                 secured.sendall(b"welcome")
@@ -36,18 +34,18 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[Identit
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
+def authority(tmp_path):
     return open_authority(tmp_path, "lab")
 
 
-def test_both_sides_learn_who_the_other_is(authority: Authority) -> None:
+def test_both_sides_learn_who_the_other_is(authority):
     zero, operator = authority.node(0), authority.operator()
     client, server = shake_hands(server_context(zero), client_context(operator.ca, operator))
     assert client[:3] == ("lab", "operator", 0)
     assert server[:3] == ("lab", "node", 0)
 
 
-def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority: Authority) -> None:
+def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority):
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
@@ -59,7 +57,7 @@ def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority: Auth
     assert found.key == digest.finalize()
 
 
-def test_without_a_certificate_of_this_authority_nobody_gets_in(authority: Authority, tmp_path: Path) -> None:
+def test_without_a_certificate_of_this_authority_nobody_gets_in(authority, tmp_path):
     (tmp_path / "other").mkdir()
     other = open_authority(tmp_path / "other", "lab").node(1)
     server = server_context(authority.node(0))
@@ -68,13 +66,13 @@ def test_without_a_certificate_of_this_authority_nobody_gets_in(authority: Autho
             shake_hands(server, client_context(str(authority.ca), files))
 
 
-def test_guests_need_none_where_they_are_welcome(authority: Authority) -> None:
+def test_guests_need_none_where_they_are_welcome(authority):
     server = server_context(authority.node(0), guests=True)
     with pytest.raises(TlsError, match="no certificate was shown"):
         shake_hands(server, client_context(str(authority.ca)))
 
 
-def test_strict_verifiers_accept_the_certificates(authority: Authority) -> None:
+def test_strict_verifiers_accept_the_certificates(authority):
     one = authority.node(1)
     server, client = server_context(authority.node(0)), client_context(one.ca, one)
     for context in (server, client):
@@ -82,7 +80,7 @@ def test_strict_verifiers_accept_the_certificates(authority: Authority) -> None:
     assert shake_hands(server, client)[0][:3] == ("lab", "node", 1)
 
 
-def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_has_a_new_key(tmp_path: Path) -> None:
+def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_has_a_new_key(tmp_path):
     first = open_authority(tmp_path, "lab")
     before, token = [Path(path).read_bytes() for path in first.node(3)], first.token.read_bytes()
     again = open_authority(tmp_path, "lab")
@@ -94,7 +92,7 @@ def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_
     assert renewed[2] != before[2]
 
 
-def test_only_the_owner_can_read_what_lies_there(authority: Authority, tmp_path: Path) -> None:
+def test_only_the_owner_can_read_what_lies_there(authority, tmp_path):
     authority.node(0)
     authority.operator()
     for directory, _, names in os.walk(tmp_path / "tls"):
@@ -104,7 +102,7 @@ def test_only_the_owner_can_read_what_lies_there(authority: Authority, tmp_path:
             assert stat.S_IMODE(os.stat(directory).st_mode) == 0o700, directory
 
 
-def test_only_the_authority_has_its_key(authority: Authority, tmp_path: Path) -> None:
+def test_only_the_authority_has_its_key(authority, tmp_path):
     secret = (authority.ca.parent / "key.pem").read_bytes()
     authority.node(0)
     authority.operator()
@@ -112,18 +110,18 @@ def test_only_the_authority_has_its_key(authority: Authority, tmp_path: Path) ->
     assert holders == [authority.ca.parent / "key.pem"]
 
 
-def test_a_missing_file_is_named(authority: Authority) -> None:
+def test_a_missing_file_is_named(authority):
     with pytest.raises(TlsError, match=r"cannot use /nowhere for TLS"):
         server_context(TlsFiles(str(authority.ca), "/nowhere", "/nowhere"))
 
 
-def test_without_a_compose_file_the_operator_keeps_the_key(tmp_path: Path) -> None:
+def test_without_a_compose_file_the_operator_keeps_the_key(tmp_path):
     bare = ComposeProject("lab", tmp_path, tmp_path / "compose.yml", ())
     before = open_authority(bare.state_dir, "another-name").operator()
     assert open_authority(bare.state_dir, bare.cluster).operator() == before
 
 
-def test_keys_that_a_copy_made_readable_for_others_are_guarded_again(tmp_path: Path) -> None:
+def test_keys_that_a_copy_made_readable_for_others_are_guarded_again(tmp_path):
     open_authority(tmp_path, "lab").node(0)
     for path in (tmp_path / "tls").rglob("*"):
         path.chmod(0o755 if path.is_dir() else 0o644)  # as git, archives and some copies leave them

@@ -1,7 +1,5 @@
 """The command line from outside: exit codes, two sentences for an error, no traceback, output that can be piped."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -21,9 +19,7 @@ from votesync_cli.project.services import ComposeProject
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def votesync(
-    directory: Path, *words: str, code: int | None = 0, stdin: bytes = b"", **more: str
-) -> subprocess.CompletedProcess[bytes]:
+def votesync(directory, *words, code=0, stdin=b"", **more):
     if not stdin and "PYTHONPATH" not in more:
         said = cli.votesync(directory, *words, code=code, **more)
         return subprocess.CompletedProcess(words, said.returncode, said.stdout.encode(), said.stderr.encode())
@@ -42,7 +38,7 @@ def votesync(
     return done
 
 
-def test_help_imports_nothing_heavy(tmp_path: Path) -> None:
+def test_help_imports_nothing_heavy(tmp_path):
     program = "import sys; from votesync_cli.app import app; app(['--help'], standalone_mode=False); print(*sys.modules)"
     done = subprocess.run(
         [sys.executable, "-c", program],
@@ -56,7 +52,7 @@ def test_help_imports_nothing_heavy(tmp_path: Path) -> None:
     assert all(any(line.strip().startswith(verb) for line in shown) for verb in VERBS)
 
 
-def test_no_command_imports_pydantic(tmp_path: Path) -> None:
+def test_no_command_imports_pydantic(tmp_path):
     """It would take longer than many commands do."""
     program = "import sys; from votesync_cli.app import app; app(['ps', '--help'], standalone_mode=False); print(*sys.modules)"
     done = subprocess.run(
@@ -70,11 +66,11 @@ def test_no_command_imports_pydantic(tmp_path: Path) -> None:
     assert b"pydantic" not in done.stdout
 
 
-def test_help_shows_arguments_as_they_are_typed(tmp_path: Path) -> None:
+def test_help_shows_arguments_as_they_are_typed(tmp_path):
     assert votesync(tmp_path, "send", "--help").stdout.startswith(b"Usage: votesync send [OPTIONS] [LINE]...\n")
 
 
-def test_a_mistyped_command_gets_a_suggestion(tmp_path: Path) -> None:
+def test_a_mistyped_command_gets_a_suggestion(tmp_path):
     assert b"Did you mean 'votesync status'?" in votesync(tmp_path, "statsu", code=2).stderr
     assert b"Did you mean '--nodes 5'?" in votesync(tmp_path, "up", "--node", "5", code=2).stderr
     unquoted = votesync(tmp_path, "up", "--node", "python", "my_node.py", "--nodes", "3", code=2).stderr
@@ -82,12 +78,12 @@ def test_a_mistyped_command_gets_a_suggestion(tmp_path: Path) -> None:
     votesync(tmp_path, "--engine", "local", "up", "--node", "python my_node.py", "-N", "3", "--dry-run")
 
 
-def test_a_mistyped_role_gets_a_suggestion(tmp_path: Path) -> None:
+def test_a_mistyped_role_gets_a_suggestion(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1")
     assert b"Did you mean leader?" in votesync(tmp_path, "--engine", "local", "kill", "laeder", code=2).stderr
 
 
-def test_ctrl_c_during_startup_is_quiet(tmp_path: Path) -> None:
+def test_ctrl_c_during_startup_is_quiet(tmp_path):
     (tmp_path / "typer.py").write_text("raise KeyboardInterrupt\n")
     assert votesync(tmp_path, "ps", code=130, PYTHONPATH=f"{tmp_path}:{ROOT}").stderr == b""
 
@@ -113,21 +109,21 @@ def test_ctrl_c_during_startup_is_quiet(tmp_path: Path) -> None:
         ["send", "--session", "no good", "x"],
     ],
 )
-def test_usage_errors_exit_with_2_and_a_reason(tmp_path: Path, words: list[str]) -> None:
+def test_usage_errors_exit_with_2_and_a_reason(tmp_path, words):
     done = votesync(tmp_path, *words, code=2)
     assert done.stdout == b""
     assert len(done.stderr.decode().strip()) > 20
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_error_has_a_problem_and_a_solution(tmp_path: Path) -> None:
+def test_an_error_has_a_problem_and_a_solution(tmp_path):
     lines = votesync(tmp_path, "status", code=2).stderr.decode().splitlines()
     assert len(lines) == 2
     assert lines[0].startswith("votesync: There is no ")
     assert "votesync up" in lines[1]
 
 
-def test_generate_writes_what_plain_compose_needs_and_suggests_the_next_command(tmp_path: Path) -> None:
+def test_generate_writes_what_plain_compose_needs_and_suggests_the_next_command(tmp_path):
     done = votesync(tmp_path, "generate", "--nodes", "3")
     assert b"Next: votesync up" in done.stdout
     made = {path.relative_to(tmp_path).as_posix() for path in tmp_path.rglob("*") if path.is_dir()}
@@ -136,7 +132,7 @@ def test_generate_writes_what_plain_compose_needs_and_suggests_the_next_command(
     assert {path.stat().st_uid for path in tmp_path.rglob("*")} == {os.getuid()}
 
 
-def test_generate_is_repeatable(tmp_path: Path) -> None:
+def test_generate_is_repeatable(tmp_path):
     votesync(tmp_path, "generate")
     first = (tmp_path / "compose.yml").read_bytes()
     again = json.loads(votesync(tmp_path, "generate", "--json").stdout)
@@ -145,7 +141,7 @@ def test_generate_is_repeatable(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("edit", [b"# mine\n", None])
-def test_generate_never_overwrites_a_foreign_file(tmp_path: Path, edit: bytes | None) -> None:
+def test_generate_never_overwrites_a_foreign_file(tmp_path, edit):
     file = tmp_path / "compose.yml"
     if edit is None:
         file.write_bytes(b"services: {web: {image: nginx}}\n")
@@ -162,7 +158,7 @@ def test_generate_never_overwrites_a_foreign_file(tmp_path: Path, edit: bytes | 
 
 
 @pytest.mark.parametrize("name", ["compose.yaml", "docker-compose.yml", "a link"])
-def test_the_compose_file_that_is_there_is_the_one_that_is_edited(tmp_path: Path, name: str) -> None:
+def test_the_compose_file_that_is_there_is_the_one_that_is_edited(tmp_path, name):
     votesync(tmp_path, "generate", "--nodes", "2")
     file = tmp_path / "compose.yml"
     if name == "a link":
@@ -178,7 +174,7 @@ def test_the_compose_file_that_is_there_is_the_one_that_is_edited(tmp_path: Path
     assert not list((tmp_path / "elsewhere").glob("[!v]*")), "directories are where the link is, as for docker compose"
 
 
-def test_overrides_and_variables_decide_what_runs(tmp_path: Path) -> None:
+def test_overrides_and_variables_decide_what_runs(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--clients", "1")
     (tmp_path / "compose.override.yml").write_text(
         "services:\n  client_1: {environment: {MESSAGES: '${HOW_MANY:-1}', MESAGES: 1}}\n"
@@ -190,7 +186,7 @@ def test_overrides_and_variables_decide_what_runs(tmp_path: Path) -> None:
     assert b"compose.override.yml:2: client_1: the variable MESAGES" in votesync(tmp_path, "generate").stderr
 
 
-def test_a_dry_run_changes_nothing(tmp_path: Path) -> None:
+def test_a_dry_run_changes_nothing(tmp_path):
     done = votesync(tmp_path, "up", "--engine", "local", "--nodes", "2", "--dry-run")
     assert done.stdout.decode().splitlines()[1].split()[:2] == ["create", "cluster_sync_1"]
     assert list(tmp_path.iterdir()) == []
@@ -201,7 +197,7 @@ def test_a_dry_run_changes_nothing(tmp_path: Path) -> None:
     assert {row["kind"] for row in rows} == {"create"}
 
 
-def test_up_asks_before_it_replaces_an_edited_file(tmp_path: Path) -> None:
+def test_up_asks_before_it_replaces_an_edited_file(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "3")
     file = tmp_path / "compose.yml"
     file.write_text(file.read_text().replace('MESSAGES: "50"', 'MESSAGES: "9"'))
@@ -214,7 +210,7 @@ def test_up_asks_before_it_replaces_an_edited_file(tmp_path: Path) -> None:
     assert file.read_bytes() == before
 
 
-def test_a_foreign_output_stops_up_before_anything_starts(tmp_path: Path) -> None:
+def test_a_foreign_output_stops_up_before_anything_starts(tmp_path):
     (tmp_path / "shared_data").mkdir()
     (tmp_path / "shared_data" / "output.txt").write_text("my thesis\n")
     done = votesync(tmp_path, "up", "--engine", "local", "--nodes", "1", code=1)
@@ -224,13 +220,13 @@ def test_a_foreign_output_stops_up_before_anything_starts(tmp_path: Path) -> Non
     assert not (tmp_path / ".votesync").exists()
 
 
-def test_text_may_begin_with_a_dash(tmp_path: Path) -> None:
+def test_text_may_begin_with_a_dash(tmp_path):
     done = votesync(tmp_path, "send", "- milk", "-> done", "--node", "-1", "---", code=2)
     assert b"No such option" not in done.stderr
     assert b"compose.yml" in done.stderr, "there is none"
 
 
-def test_an_invalid_file_is_reported_with_its_line(tmp_path: Path) -> None:
+def test_an_invalid_file_is_reported_with_its_line(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "2")
     file = tmp_path / "compose.yml"
     text = file.read_text().replace('PORT: "5001"', "PORT: none")
@@ -241,7 +237,7 @@ def test_an_invalid_file_is_reported_with_its_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", [None, "services: [", "services: {web: {image: nginx}}"])
-def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path: Path, text: str | None) -> None:
+def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path, text):
     if text is not None:
         (tmp_path / "compose.yml").write_text(text)
     for _ in range(2):
@@ -249,7 +245,7 @@ def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path: Path, text: str 
     assert votesync(tmp_path, "ps", "--engine", "local", "--json").stdout == b""
 
 
-def test_verify_reads_standard_input_too(tmp_path: Path) -> None:
+def test_verify_reads_standard_input_too(tmp_path):
     text = b"Container 2 \nMensagem: client 2 time: 368186 - message: 3\n" + b"#" * 56 + b"\n"
     assert b"passes 4 of 11 rules" in votesync(tmp_path, "verify", "-", stdin=text).stdout
     votesync(tmp_path, "verify", "-", code=3)
@@ -257,7 +253,7 @@ def test_verify_reads_standard_input_too(tmp_path: Path) -> None:
     assert b"There is no nowhere" in votesync(tmp_path, "verify", "-", "--votes", "nowhere", code=4, stdin=text).stderr
 
 
-def test_a_closed_pipe_is_not_an_error(tmp_path: Path) -> None:
+def test_a_closed_pipe_is_not_an_error(tmp_path):
     command = f"'{sys.executable}' -m votesync_cli --engine local up --nodes 64 --dry-run | head -n 1"
     done = subprocess.run(
         ["bash", "-c", f"set -o pipefail; {command}"],
@@ -273,7 +269,7 @@ def test_a_closed_pipe_is_not_an_error(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has a disk that is always full")
 @pytest.mark.parametrize("words", [["--engine", "local", "up", "--dry-run"], ["up", "--help"]])
-def test_a_full_disk_behind_stdout_is_reported_in_a_sentence(tmp_path: Path, words: list[str]) -> None:
+def test_a_full_disk_behind_stdout_is_reported_in_a_sentence(tmp_path, words):
     with open("/dev/full", "wb") as full:
         command = [sys.executable, "-m", "votesync_cli", *words]
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -281,7 +277,7 @@ def test_a_full_disk_behind_stdout_is_reported_in_a_sentence(tmp_path: Path, wor
     assert (done.returncode, done.stderr.count(b"\n")) == (4, 2), done.stderr.decode()
 
 
-def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path: Path) -> None:
+def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path):
     program = (
         "import sys; sys.argv[1:] = ['ps']; import votesync_cli.commands.ps as m; m.read_or_bare = lambda common: 1 / 0;"
         "from votesync_cli.app import main; main()"
@@ -301,14 +297,14 @@ def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path: Path) -> None
     assert kept.name.encode() in done.stderr
 
 
-def test_doctor_shows_what_is_installed(tmp_path: Path) -> None:
+def test_doctor_shows_what_is_installed(tmp_path):
     rows = {row["name"]: row for row in map(json.loads, votesync(tmp_path, "doctor", "--json").stdout.splitlines())}
     assert {"python", "platform", "venv", "docker", "compose", "directory", "disk", "ports", "compose file"} == rows.keys()
     assert rows["python"]["ok"]
     assert all(row["mend"] for row in rows.values() if not row["ok"])
 
 
-def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path: Path) -> None:
+def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path):
     nowhere = f"unix://{tmp_path}/no.sock"
     done = votesync(tmp_path, "doctor", "--engine", "docker", "--json", code=4, DOCKER_HOST=nowhere)
     rows = {row["name"]: row for row in map(json.loads, done.stdout.splitlines())}
@@ -316,7 +312,7 @@ def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path: Path) -
     assert votesync(tmp_path, "doctor", code=0, DOCKER_HOST=nowhere).stdout
 
 
-def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path: Path) -> None:
+def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path):
     done = votesync(tmp_path, "up", "--dry-run", DOCKER_HOST=f"unix://{tmp_path}/no.sock")
     assert b"Using the local engine" in done.stderr
     assert b"on the local engine" in done.stdout
@@ -326,7 +322,7 @@ def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path: Path) -> N
 
 @pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose 1.29 is not installed")
 @pytest.mark.parametrize("nodes", ["1", "5"])
-def test_plain_docker_compose_accepts_the_file(tmp_path: Path, nodes: str) -> None:
+def test_plain_docker_compose_accepts_the_file(tmp_path, nodes):
     votesync(tmp_path, "generate", "--nodes", nodes, "--publish", "15000", "--faults")
     done = subprocess.run(
         ["docker-compose", "-f", "compose.yml", "config", "--services"], cwd=tmp_path, capture_output=True, check=True
@@ -334,7 +330,7 @@ def test_plain_docker_compose_accepts_the_file(tmp_path: Path, nodes: str) -> No
     assert len(done.stdout.split()) == 2 * int(nodes)
 
 
-def test_force_replaces_an_unreadable_file(tmp_path: Path) -> None:
+def test_force_replaces_an_unreadable_file(tmp_path):
     votesync(tmp_path, "generate")
     file = tmp_path / "compose.yml"
     file.write_text(file.read_text() + "x: [\n")
@@ -343,7 +339,7 @@ def test_force_replaces_an_unreadable_file(tmp_path: Path) -> None:
     assert b"4 changes" in done.stdout
 
 
-def test_force_replaces_a_binary_file_and_keeps_a_copy(tmp_path: Path) -> None:
+def test_force_replaces_a_binary_file_and_keeps_a_copy(tmp_path):
     file, junk = tmp_path / "compose.yml", b"\xff\xfe\0junk"
     file.write_bytes(junk)
     assert b"--force" in votesync(tmp_path, "generate", code=2).stderr
@@ -352,14 +348,14 @@ def test_force_replaces_a_binary_file_and_keeps_a_copy(tmp_path: Path) -> None:
     assert (tmp_path / "compose.yml.old").read_bytes() == junk
 
 
-def test_up_reports_ignored_keys_of_an_edited_file(tmp_path: Path) -> None:
+def test_up_reports_ignored_keys_of_an_edited_file(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1")
     file = tmp_path / "compose.yml"
     file.write_text(file.read_text() + "networks: {other: {}}\n")
     assert b"votesync ignores `networks`." in votesync(tmp_path, "up", "--engine", "local", "--dry-run").stderr
 
 
-def test_a_concurrent_up_of_a_project_fails_immediately_and_names_the_other(tmp_path: Path) -> None:
+def test_a_concurrent_up_of_a_project_fails_immediately_and_names_the_other(tmp_path):
     with alone(ComposeProject("twice", tmp_path, tmp_path / "compose.yml", ())):
         done = votesync(tmp_path, "-p", "twice", "up", "--nodes", "1", "--engine", "local", code=4)
     assert f"starting or removing project twice (process {os.getpid()})" in done.stderr.decode()

@@ -1,7 +1,5 @@
 """Completion in real shells: the script that `votesync completion` prints, a TAB key, and the result."""
 
-from __future__ import annotations
-
 import os
 import pty
 import select
@@ -37,7 +35,7 @@ networks:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Path:
+def place(tmp_path):
     """A directory with a program `votesync`, a compose file and two recorded runs."""
     program = tmp_path / "bin" / "votesync"
     program.parent.mkdir()
@@ -49,19 +47,19 @@ def place(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def environment(place: Path) -> dict[str, str]:
+def environment(place):
     path = f"{place / 'bin'}{os.pathsep}{os.environ['PATH']}"
     return {**os.environ, "PATH": path, "HOME": str(place), "TERM": "dumb", "PS1": "> ", "XDG_CONFIG_HOME": str(place)}
 
 
-def offered(place: Path, line: str) -> set[str]:
+def offered(place, line):
     """What bash would be offered for a line."""
     done = votesync(place, COMP_WORDS=line, COMP_CWORD=str(line.count(" ")), _VOTESYNC_COMPLETE="complete_bash")
     assert done.stderr == ""
     return set(done.stdout.split())
 
 
-def needs(shell: str) -> str:
+def needs(shell):
     found = shutil.which(shell)
     if found is None:
         pytest.skip(f"{shell} is not installed")
@@ -71,7 +69,7 @@ def needs(shell: str) -> str:
 class Typist:
     """A shell on a terminal, and what it shows."""
 
-    def __init__(self, command: list[str], place: Path) -> None:
+    def __init__(self, command, place):
         self.main, terminal = pty.openpty()
         self._process = subprocess.Popen(
             command, cwd=place, env=environment(place), stdin=terminal, stdout=terminal, stderr=terminal, start_new_session=True
@@ -79,7 +77,7 @@ class Typist:
         os.close(terminal)
         self._seen = b""
 
-    def type(self, text: str, until: str) -> str:
+    def type(self, text, until):
         """Type, and wait until it shows something."""
         os.write(self.main, text.encode())
         self._seen, limit = b"", time.monotonic() + LIMIT
@@ -89,13 +87,13 @@ class Typist:
                 self._seen += os.read(self.main, 65536)
         return self._seen.decode()
 
-    def end(self) -> None:
+    def end(self):
         self._process.kill()
         self._process.wait()
         os.close(self.main)
 
 
-def script(place: Path, shell: str) -> Path:
+def script(place, shell):
     command = ["votesync", "completion", shell]
     done = subprocess.run(command, cwd=place, env=environment(place), capture_output=True, text=True, check=True)
     path = place / f"completion.{shell}"
@@ -103,7 +101,7 @@ def script(place: Path, shell: str) -> Path:
     return path
 
 
-def test_bash_completes_a_verb_an_option_and_a_node(place: Path) -> None:
+def test_bash_completes_a_verb_an_option_and_a_node(place):
     source = script(place, "bash")
     typist = Typist([needs("bash"), "--norc", "--noprofile", "-i"], place)
     try:
@@ -115,7 +113,7 @@ def test_bash_completes_a_verb_an_option_and_a_node(place: Path) -> None:
         typist.end()
 
 
-def test_zsh_completes_a_verb(place: Path) -> None:
+def test_zsh_completes_a_verb(place):
     source = script(place, "zsh")
     typist = Typist([needs("zsh"), "-f", "-i"], place)
     try:
@@ -127,10 +125,10 @@ def test_zsh_completes_a_verb(place: Path) -> None:
         typist.end()
 
 
-def test_fish_completes_verbs_options_and_nodes(place: Path) -> None:
+def test_fish_completes_verbs_options_and_nodes(place):
     fish, source = needs("fish"), script(place, "fish")
 
-    def asked(line: str) -> set[str]:
+    def asked(line):
         command = [fish, "--no-config", "-c", f"source '{source}'; complete --do-complete '{line}'"]
         done = subprocess.run(command, cwd=place, env=environment(place), capture_output=True, text=True, check=True)
         return {row.split("\t")[0] for row in done.stdout.splitlines()}
@@ -163,11 +161,11 @@ def test_fish_completes_verbs_options_and_nodes(place: Path) -> None:
         ("votesync completion z", {"zsh"}),
     ],
 )
-def test_the_offered_completions(place: Path, line: str, expected: set[str]) -> None:
+def test_the_offered_completions(place, line, expected):
     assert offered(place, line) == expected
 
 
-def test_completion_imports_no_command(place: Path) -> None:
+def test_completion_imports_no_command(place):
     """Otherwise, TAB would wait for the import of Docker's SDK and rich."""
     env = {**environment(place), "COMP_WORDS": "votesync ", "COMP_CWORD": "1", "_VOTESYNC_COMPLETE": "complete_bash"}
     command = [sys.executable, "-X", "importtime", "-m", "votesync_cli"]
@@ -177,7 +175,7 @@ def test_completion_imports_no_command(place: Path) -> None:
     assert not {name for name in imported if name.startswith(("votesync_cli.commands", "docker", "rich", "yaml"))}
 
 
-def test_an_unknown_shell_is_rejected(place: Path) -> None:
+def test_an_unknown_shell_is_rejected(place):
     command = ["votesync", "completion", "tcsh"]
     done = subprocess.run(command, cwd=place, env=environment(place), capture_output=True, text=True, check=False)
     assert done.returncode == 2

@@ -1,7 +1,5 @@
 """Errors between votesync and a Docker Engine, over a real socket: each gives one sentence and one hint, never a traceback."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -10,14 +8,11 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.cli import votesync
-from tests.component.docker_api import Exchange, FakeDocker
+from tests.component.docker_api import FakeDocker
 from tests.waiting import LIMIT
 from votesync_cli.engines.docker.connection import other_machine
 from votesync_cli.engines.docker.create import create_request
@@ -30,23 +25,23 @@ from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.project.services import Build, Mount, Port
 
 
-def service(name: str = "cluster_sync_1", **said: object) -> Service:
-    values: dict[str, object] = {"role": "node", "id": 0, "image": "img:1", "command": ("python",), "environment": {"ID": "0"}}
-    return Service(name=name, **{**values, **said})  # type: ignore[arg-type]  # a mapping of mixed values
+def service(name="cluster_sync_1", **said):
+    values = {"role": "node", "id": 0, "image": "img:1", "command": ("python",), "environment": {"ID": "0"}}
+    return Service(name=name, **{**values, **said})
 
 
-def project(directory: Path, *services: Service) -> ComposeProject:
+def project(directory, *services):
     return ComposeProject("toy", directory, directory / "compose.yml", services or (service(),))
 
 
 @pytest.fixture
-def fake() -> Iterator[FakeDocker]:
+def fake():
     with FakeDocker() as made:
         made.on("GET", "/images/img:1/json", {"Id": "sha256:1", "Config": {}})
         yield made
 
 
-def connect(host: str, **more: str) -> str:
+def connect(host, **more):
     """Connect in a process of its own, where DOCKER_HOST is `host`; returns message and hint."""
     code = (
         "from votesync_cli.engines.docker.engine import DockerEngine\n"
@@ -62,12 +57,12 @@ def connect(host: str, **more: str) -> str:
     return done.stdout.strip()
 
 
-def test_a_running_engine_is_used(fake: FakeDocker) -> None:
+def test_a_running_engine_is_used(fake):
     assert connect(fake.host) == "connected 20.10.24"
 
 
-def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake: FakeDocker) -> None:
-    def answer(exchange: Exchange) -> None:
+def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake):
+    def answer(exchange):
         threading.Event().wait(1.2)  # longer than it may take to say that it is there
         exchange.say({"ServerVersion": "4.3.1"})
 
@@ -75,14 +70,14 @@ def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake: FakeDock
     assert connect(fake.host) == "connected 4.3.1"
 
 
-def test_a_missing_socket_is_reported_with_both_solutions(tmp_path: Path) -> None:
+def test_a_missing_socket_is_reported_with_both_solutions(tmp_path):
     said = connect("unix:///nowhere/docker.sock")
     assert said.startswith("4 Cannot connect to the Docker Engine at unix:///nowhere/docker.sock: the socket does not exist. |")
     assert "systemctl start docker" in said
     assert "--engine local" in said
 
 
-def test_a_dead_socket_means_that_the_daemon_is_down(fake: FakeDocker) -> None:
+def test_a_dead_socket_means_that_the_daemon_is_down(fake):
     path = fake.directory / "dead.sock"
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(path))
@@ -92,7 +87,7 @@ def test_a_dead_socket_means_that_the_daemon_is_down(fake: FakeDocker) -> None:
     )
 
 
-def test_a_hanging_engine_times_out(fake: FakeDocker) -> None:
+def test_a_hanging_engine_times_out(fake):
     path = fake.directory / "mute.sock"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
@@ -102,7 +97,7 @@ def test_a_hanging_engine_times_out(fake: FakeDocker) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else, who may not use the socket")
-def test_permission_denied_names_the_group(fake: FakeDocker) -> None:
+def test_permission_denied_names_the_group(fake):
     os.chmod(fake.directory, 0o755)
     os.chmod(fake.directory / "docker.sock", 0o600)
     code = (
@@ -122,18 +117,18 @@ def test_permission_denied_names_the_group(fake: FakeDocker) -> None:
 
 
 @pytest.mark.parametrize("host", ["carrier-pigeon://roof", "garbage"])
-def test_an_invalid_address_is_reported(host: str) -> None:
+def test_an_invalid_address_is_reported(host):
     said = connect(host)
     assert said.startswith(
         "4 DOCKER_HOST is not the address of a Docker Engine. | Set it to something like unix:///var/run/docker.sock"
     )
 
 
-def test_a_wrong_address_is_reported_with_its_source() -> None:
+def test_a_wrong_address_is_reported_with_its_source():
     assert connect("tcp://127.0.0.1:1").endswith("--engine local. DOCKER_HOST points there.")
 
 
-def test_an_exhausted_address_pool_is_reported(fake: FakeDocker, tmp_path: Path) -> None:
+def test_an_exhausted_address_pool_is_reported(fake, tmp_path):
     text = "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network"
     fake.on("POST", "/networks/create", lambda exchange: exchange.fail(404, text))
     with pytest.raises(EnvironmentFault, match="no address range left") as caught:
@@ -141,7 +136,7 @@ def test_an_exhausted_address_pool_is_reported(fake: FakeDocker, tmp_path: Path)
     assert "docker network prune" in caught.value.hint
 
 
-def test_a_port_in_use_is_reported_and_the_container_removed(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_port_in_use_is_reported_and_the_container_removed(fake, tmp_path):
     text = "driver failed programming external connectivity on endpoint toy-x (00ff): "
     text += "Bind for 127.0.0.1:5000 failed: port is already allocated"
     fake.on("POST", "/containers/create", {"Id": "c1", "Warnings": []})
@@ -153,7 +148,7 @@ def test_a_port_in_use_is_reported_and_the_container_removed(fake: FakeDocker, t
     assert any(line.startswith("DELETE /containers/c1") for line in fake.asked)
 
 
-def test_a_name_conflict_is_reported_with_the_other_container(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_name_conflict_is_reported_with_the_other_container(fake, tmp_path):
     text = 'Conflict. The container name "/toy-cluster_sync_1-1" is already in use by container "0123456789abcdef". You have'
     fake.on("POST", "/containers/create", lambda exchange: exchange.fail(409, text))
     with pytest.raises(EnvironmentFault, match="toy-cluster_sync_1-1 is taken by container 0123456789ab,"):
@@ -181,7 +176,7 @@ def test_a_name_conflict_is_reported_with_the_other_container(fake: FakeDocker, 
         ("something  nobody\nhas seen.", "Docker could not dance: something nobody has seen."),
     ],
 )
-def test_engine_errors_are_translated(said: str, message: str) -> None:
+def test_engine_errors_are_translated(said, message):
     made = fault_from_text(said, "dance")
     assert (made.message, made.exit_code) == (message, 4)
     assert made.hint
@@ -196,25 +191,25 @@ def test_engine_errors_are_translated(said: str, message: str) -> None:
         ("Container abc is not running", "Docker could not run: it is not running."),
     ],
 )
-def test_a_wrong_state_is_a_command_failure_not_an_environment_fault(said: str, message: str) -> None:
+def test_a_wrong_state_is_a_command_failure_not_an_environment_fault(said, message):
     made = fault_from_text(said, "run")
     assert isinstance(made, CommandFailed)
     assert made.message == message
 
 
-def test_a_broken_connection_causes_no_traceback(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_broken_connection_causes_no_traceback(fake, tmp_path):
     fake.on("GET", "/containers/json", lambda exchange: exchange.hang_up())
     with pytest.raises(EnvironmentFault, match="Cannot connect to the Docker Engine: the connection failed"):
         fake.engine().observe(project(tmp_path))
 
 
 @pytest.mark.parametrize(("failures", "works"), [(0, True), (3, True), (1000, False)])
-def test_pause_is_retried_if_the_kernel_fails_to_freeze(fake: FakeDocker, tmp_path: Path, failures: int, works: bool) -> None:
+def test_pause_is_retried_if_the_kernel_fails_to_freeze(fake, tmp_path, failures, works):
     labels = {PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
     fake.on("GET", "/containers/json", [{"Id": "c1", "State": "running", "Labels": labels}])
     answers = iter(range(failures))
 
-    def pause(exchange: Exchange) -> None:
+    def pause(exchange):
         if next(answers, None) is None:
             exchange.say(None, 204)
         else:
@@ -227,7 +222,7 @@ def test_pause_is_retried_if_the_kernel_fails_to_freeze(fake: FakeDocker, tmp_pa
     assert tries == failures + 1 if works else 1 < tries < 100
 
 
-def test_a_failed_pull_is_reported_with_a_reason_and_a_solution(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_failed_pull_is_reported_with_a_reason_and_a_solution(fake, tmp_path):
     fake.on("GET", "/images/img:1/json", lambda exchange: exchange.fail(404, "No such image: img:1"))
     text = 'Get "https://registry.invalid/v2/": dial tcp: lookup registry.invalid: no such host'
     fake.on("POST", "/images/create", lambda exchange: exchange.fail(500, text))
@@ -235,16 +230,23 @@ def test_a_failed_pull_is_reported_with_a_reason_and_a_solution(fake: FakeDocker
         fake.engine().prepare(project(tmp_path), lambda _: None)
 
 
-def test_a_failed_build_leaves_no_unnamed_image(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
     (tmp_path / "Dockerfile").write_text("FROM base\n")
     said = [
-        "Step 1/6 : FROM base\n", " ---> 00000000000a\n",
-        "Step 2/6 : USER root\n", " ---> Using cache\n", " ---> 00000000000b\n",
-        "Step 3/6 : RUN true\n", " ---> Running in 0000000000c1\n", " ---> Removed intermediate container 0000000000c1\n",
+        "Step 1/6 : FROM base\n",
+        " ---> 00000000000a\n",
+        "Step 2/6 : USER root\n",
+        " ---> Using cache\n",
+        " ---> 00000000000b\n",
+        "Step 3/6 : RUN true\n",
+        " ---> Running in 0000000000c1\n",
+        " ---> Removed intermediate container 0000000000c1\n",
         " ---> 00000000000c\n",
-        "Step 4/6 : COPY a b\n", " ---> 00000000000d\n",
-        "Step 5/6 : RUN false\n", " ---> Running in 0000000000c2\n",
-    ]  # fmt: skip
+        "Step 4/6 : COPY a b\n",
+        " ---> 00000000000d\n",
+        "Step 5/6 : RUN false\n",
+        " ---> Running in 0000000000c2\n",
+    ]
     events = [*({"stream": text} for text in said), {"error": "The command '/bin/sh -c false' returned a non-zero code: 1"}]
     fake.on("GET", "/images/img:1/json", lambda exchange: exchange.fail(404, "No such image: img:1"))
     fake.on("POST", "/build", lambda exchange: exchange.stream(json.dumps(event).encode() + b"\r\n" for event in events))
@@ -256,7 +258,7 @@ def test_a_failed_build_leaves_no_unnamed_image(fake: FakeDocker, tmp_path: Path
     assert all("noprune=True" in line for line in fake.asked if line.startswith("DELETE")), "parents may be somebody's base"
 
 
-def test_a_container_killed_by_the_oom_killer_is_recognized(fake: FakeDocker, tmp_path: Path) -> None:
+def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):
     labels = {PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
     state = {"Status": "exited", "ExitCode": 137, "OOMKilled": True}
     config = {"Labels": labels, "Env": ["ID=0"], "Cmd": ["python", "-m", "node_runtime", "node"]}
@@ -266,7 +268,7 @@ def test_a_container_killed_by_the_oom_killer_is_recognized(fake: FakeDocker, tm
     assert (found.state, found.exit_code, found.starved) == ("exited", 137, True)
 
 
-def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path: Path) -> None:
+def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path):
     said = connect("", DOCKER_CONTEXT="nosuch")
     assert said.startswith("4 The Docker context nosuch does not exist. | Set DOCKER_CONTEXT to one of `docker context ls`")
     (tmp_path / "config.json").write_text('{"currentContext": "gone"}')
@@ -274,7 +276,7 @@ def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path: P
     assert said.startswith("4 The Docker context in use does not exist. | Run `docker context use default`")
 
 
-def test_importing_the_engine_does_not_import_the_sdk() -> None:
+def test_importing_the_engine_does_not_import_the_sdk():
     code = (
         "import sys, votesync_cli.engines.docker; print(sorted({m.split('.')[0] for m in sys.modules} & {'docker', 'urllib3'}))"
     )
@@ -283,7 +285,7 @@ def test_importing_the_engine_does_not_import_the_sdk() -> None:
     assert DockerEngine.name == "docker"
 
 
-def mounting(directory: Path, **more: Any) -> ComposeProject:
+def mounting(directory, **more):
     """A project whose one node has a volume."""
     node = Service("cluster_sync_1", "node", 0, "img:1", ("x",), {}, volumes=(Mount(directory / "d", "/data"),), **more)
     return ComposeProject("toy", directory, directory / "compose.yml", (node,))
@@ -296,9 +298,7 @@ def mounting(directory: Path, **more: Any) -> ComposeProject:
         ("Mounts denied: The path /x/d is not shared from the host", "Docker Desktop has no access to this directory."),
     ],
 )
-def test_directories_that_the_engine_does_not_see_are_named_before_anything_is_built(
-    fake: FakeDocker, tmp_path: Path, answer: str, says: str
-) -> None:
+def test_directories_that_the_engine_does_not_see_are_named_before_anything_is_built(fake, tmp_path, answer, says):
     fake.on("POST", "/containers/create", lambda exchange: exchange.fail(400, answer))
     with pytest.raises(EnvironmentFault, match=re.escape(says)):
         fake.engine().prepare(mounting(tmp_path), print)
@@ -309,12 +309,12 @@ def test_directories_that_the_engine_does_not_see_are_named_before_anything_is_b
     ("host", "is_other"),
     [("ssh://me@vm1", True), ("tcp://10.0.0.1:2375", True), ("tcp://localhost:2375", False), ("unix:///x", False)],
 )
-def test_an_engine_on_another_machine_is_recognized(monkeypatch: pytest.MonkeyPatch, host: str, is_other: bool) -> None:
+def test_an_engine_on_another_machine_is_recognized(monkeypatch, host, is_other):
     monkeypatch.setenv("DOCKER_HOST", host)
     assert other_machine() == (host if is_other else "")
 
 
-def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path: Path) -> None:
+def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
     old, new = mounting(tmp_path, user="1000:1000"), mounting(tmp_path, user="0:0", security_opt=("label=disable",))
     said = list(unfit(old, rootless=True, selinux=True))
     assert [part in line for part, line in zip(["`user` from 1000:1000", "label=disable"], said, strict=True)] == [True, True]
@@ -325,9 +325,7 @@ def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path: Path) -> Non
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody who used sudo")
 @pytest.mark.parametrize(("engine", "user"), [(["name=rootless"], "0:0"), ([], "1234:1234")])
-def test_a_new_file_has_the_user_that_can_write_on_this_engine(
-    fake: FakeDocker, tmp_path: Path, engine: list[str], user: str
-) -> None:
+def test_a_new_file_has_the_user_that_can_write_on_this_engine(fake, tmp_path, engine, user):
     fake.on("GET", "/info", {"ServerVersion": "4.3.1", "SecurityOptions": engine})
     votesync(tmp_path, "generate", "--nodes", "1", DOCKER_HOST=fake.host, SUDO_UID="1234", SUDO_GID="1234")
     assert f'user: "{user}"' in (tmp_path / "compose.yml").read_text("utf-8")

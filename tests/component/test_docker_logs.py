@@ -1,41 +1,36 @@
 """Following logs despite the quirks of a Docker Engine: long lines, streams that end too early or never, restarts."""
 
-from __future__ import annotations
-
 import queue
 import re
 import threading
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.component.docker_api import Exchange, FakeDocker, frame, stamp
+from tests.component.docker_api import FakeDocker, frame, stamp
 from tests.waiting import LIMIT
-from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.logs import Bookmark, nanoseconds, unframed, whole_lines
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.compose_file import ComposeProject, Service
 
 
-def texts(frames: list[str], bookmark: Bookmark | None = None) -> list[str]:
+def texts(frames, bookmark=None):
     made = (bookmark or Bookmark()).unread(whole_lines(text.encode() for text in frames))
     return [line.line for line in made]
 
 
-def test_the_parts_of_a_long_line_are_joined_without_their_timestamps() -> None:
+def test_the_parts_of_a_long_line_are_joined_without_their_timestamps():
     frames = [f"{stamp(1)} aaa", f"{stamp(1)} bbb", f"{stamp(1)} \n", f"{stamp(2)} next\n"]
     assert texts(frames) == ["aaabbb", "next"]
 
 
-def test_a_last_line_without_newline_counts() -> None:
+def test_a_last_line_without_newline_counts():
     assert texts([f"{stamp(1)} one\n", f"{stamp(2)} end"]) == ["one", "end"]
 
 
-def test_lines_are_not_repeated_and_a_clock_set_back_loses_none() -> None:
+def test_lines_are_not_repeated_and_a_clock_set_back_loses_none():
     frames = [f"{stamp(1)} old\n", f"{stamp(2)} old too\n", f"{stamp(3)} new\n", f"{stamp(1)} newer\n"]
     bookmark = Bookmark()
     assert texts(frames[:2], bookmark) == ["old", "old too"]
@@ -43,13 +38,13 @@ def test_lines_are_not_repeated_and_a_clock_set_back_loses_none() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.sampled_from("abc")), max_size=12), st.integers(0, 12))
-def test_lines_of_the_same_second_are_told_apart_by_what_they_say(lines: list[tuple[int, str]], place: int) -> None:
+def test_lines_of_the_same_second_are_told_apart_by_what_they_say(lines, place):
     frames = [f"2026-11-23T23:00:0{second}Z {text}\n" for second, text in sorted(lines, key=lambda line: line[0])]
     bookmark = Bookmark()
     assert [*texts(frames[:place], bookmark), *texts(frames, bookmark)] == texts(frames)
 
 
-def test_invalid_utf8_does_not_stop_the_log() -> None:
+def test_invalid_utf8_does_not_stop_the_log():
     assert [line.line for line in whole_lines([stamp(1).encode() + b" a\xff\xfe\n"])] == ["a\ufffd\ufffd"]
 
 
@@ -58,7 +53,7 @@ def test_invalid_utf8_does_not_stop_the_log() -> None:
         st.tuples(st.text(st.characters(exclude_characters="\n", exclude_categories=["Cs"])), st.integers(1, 7)), max_size=8
     )
 )
-def test_lines_survive_any_splitting(lines: list[tuple[str, int]]) -> None:
+def test_lines_survive_any_splitting(lines):
     frames = []
     for number, (text, size) in enumerate(lines):
         data, prefix = text.encode() + b"\n", f"{stamp(number)} ".encode()
@@ -67,18 +62,18 @@ def test_lines_survive_any_splitting(lines: list[tuple[str, int]]) -> None:
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.integers(1, 50))
-def test_the_raw_log_survives_any_splitting_of_its_frames(bodies: list[bytes], step: int) -> None:
+def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
     heads = [bytes([1 + number % 2, 0, 0, 0]) + len(body).to_bytes(4, "big") for number, body in enumerate(bodies)]
     stream = b"".join(head + body for head, body in zip(heads, bodies, strict=True))
     pieces = (stream[place : place + step] for place in range(0, len(stream), step))
     assert b"".join(unframed(pieces)) == b"".join(bodies)
 
 
-def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames() -> None:
+def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
     assert b"".join(unframed([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
 
 
-def test_engine_times_are_parsed_with_nanoseconds_in_every_zone() -> None:
+def test_engine_times_are_parsed_with_nanoseconds_in_every_zone():
     assert nanoseconds("1970-01-01T00:00:01.000000005Z") == 1_000_000_005
     assert nanoseconds("1970-01-01T01:00:01.5+01:00") == 1_500_000_000
     assert nanoseconds("1970-01-01T00:00:02Z") == 2_000_000_000
@@ -87,31 +82,31 @@ def test_engine_times_are_parsed_with_nanoseconds_in_every_zone() -> None:
 class Container:
     """A container of the fake engine: its log, its state, and the behaviour of its log streams."""
 
-    def __init__(self, fake: FakeDocker, directory: Path, name: str) -> None:
+    def __init__(self, fake, directory, name):
         self.id = f"id_{name}"
         self.name = name
-        self.written: list[str] = []
+        self.written = []
         self.state = "running"
-        self.opened: queue.Queue[queue.Queue[str | None]] = queue.Queue()  # streams that follow; None ends one
+        self.opened = queue.Queue()  # streams that follow; None ends one
         self.labels = {labels.PROJECT: "toy", labels.SERVICE: name, labels.WORKING_DIR: str(directory)}
         fake.on("GET", f"/containers/{self.id}/json", self._inspect)
         fake.on("GET", f"/containers/{self.id}/logs", self._logs)
 
-    def summary(self) -> dict[str, object]:
+    def summary(self):
         """How the engine lists it."""
         return {"Id": self.id, "Names": [f"/toy-{self.name}-1"], "State": self.state, "Labels": self.labels}
 
-    def _inspect(self, exchange: Exchange) -> None:
+    def _inspect(self, exchange):
         exchange.say({"Id": self.id, "Config": {"Tty": False, "Labels": {}}, "State": {"Status": self.state}})
 
-    def _logs(self, exchange: Exchange) -> None:
+    def _logs(self, exchange):
         asked = (re.search(r"since=([^&]+)", exchange.path) or ["", "0"])[1]
         if not re.fullmatch(r"\d+(\.\d+)?", asked):  # the real one takes no exponent
             exchange.fail(400, f'strconv.ParseInt: parsing "{asked}": invalid syntax')
             return
         since = float(asked)
         last = re.search(r"tail=(\d+)", exchange.path)
-        feed: queue.Queue[str | None] = queue.Queue()
+        feed = queue.Queue()
         for text in self.written[-int(last[1]) :] if last else self.written:
             if nanoseconds(text.partition(" ")[0]) >= since * 1e9:
                 feed.put(text)
@@ -121,7 +116,7 @@ class Container:
             feed.put(None)
         exchange.stream(frame(text) for text in iter(feed.get, None))
 
-    def follower(self) -> queue.Queue[str | None]:
+    def follower(self):
         """The next stream that somebody opens to follow."""
         return self.opened.get(timeout=LIMIT)
 
@@ -129,17 +124,17 @@ class Container:
 class Scene:
     """A project of one or two containers, and somebody who follows the logs."""
 
-    def __init__(self, fake: FakeDocker, directory: Path, *names: str) -> None:
+    def __init__(self, fake, directory, *names):
         services = tuple(Service(name, "node", number, "img", ("x",), {}) for number, name in enumerate(names))
         self.fake = fake
         self.project = ComposeProject("toy", directory, directory / "compose.yml", services)
         self.containers = [Container(fake, directory, name) for name in names]
-        self.lines: queue.Queue[LogLine | Exception | None] = queue.Queue()
+        self.lines = queue.Queue()
         self.names = names
         fake.on("GET", "/containers/json", lambda exchange: exchange.say([one.summary() for one in self.containers]))
 
-    def follow(self) -> threading.Thread:
-        def run() -> None:
+    def follow(self):
+        def run():
             try:
                 for line in self.fake.engine().logs(self.project, self.names, follow=True, since=None):
                     self.lines.put(line)
@@ -151,19 +146,19 @@ class Scene:
         thread.start()
         return thread
 
-    def next(self) -> str | None:
+    def next(self):
         line = self.lines.get(timeout=LIMIT)
         assert not isinstance(line, Exception), line
         return None if line is None else line.line
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def scene(tmp_path):
     with FakeDocker() as fake:
         yield Scene(fake, tmp_path, "cluster_sync_1")
 
 
-def test_the_raw_log_is_read_completely_and_errors_are_reported(scene: Scene) -> None:
+def test_the_raw_log_is_read_completely_and_errors_are_reported(scene):
     [container] = scene.containers
     container.written = [f"{stamp(1)} one\n", f"{stamp(2)}{' two' * 100_000}\n"]
     engine = scene.fake.engine()
@@ -173,7 +168,7 @@ def test_the_raw_log_is_read_completely_and_errors_are_reported(scene: Scene) ->
         list(engine.raw_log(scene.project, "cluster_sync_1"))
 
 
-def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(scene: Scene) -> None:
+def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(scene):
     [container] = scene.containers
     container.written = [f"{stamp(1)} one\n"]
     scene.follow()
@@ -190,7 +185,7 @@ def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(sce
     assert scene.next() is None
 
 
-def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene: Scene) -> None:
+def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene):
     [container] = scene.containers
     container.written = ["2026-11-23T23:00:01Z one\n"]
     scene.follow()
@@ -207,7 +202,7 @@ def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene: Scene) -> 
     assert scene.next() is None
 
 
-def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line(scene: Scene) -> None:
+def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line(scene):
     [container] = scene.containers
     scene.follow()
     container.follower()  # and nothing is ever sent on it
@@ -217,7 +212,7 @@ def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line
     assert scene.next() is None
 
 
-def test_following_continues_after_a_restart(scene: Scene) -> None:
+def test_following_continues_after_a_restart(scene):
     [container] = scene.containers
     scene.follow()
     first = container.follower()
@@ -236,7 +231,7 @@ def test_following_continues_after_a_restart(scene: Scene) -> None:
     assert scene.next() is None
 
 
-def test_following_continues_with_a_replacement_container(scene: Scene, tmp_path: Path) -> None:
+def test_following_continues_with_a_replacement_container(scene, tmp_path):
     [old] = scene.containers
     scene.follow()
     first = old.follower()
@@ -253,7 +248,7 @@ def test_following_continues_with_a_replacement_container(scene: Scene, tmp_path
     assert scene.next() is None, "a stream left open by the first one does not block"
 
 
-def test_following_a_stopped_container_ends_immediately(scene: Scene) -> None:
+def test_following_a_stopped_container_ends_immediately(scene):
     [container] = scene.containers
     container.state = "exited"
     container.written = [f"{stamp(1)} done\n"]
@@ -264,7 +259,7 @@ def test_following_a_stopped_container_ends_immediately(scene: Scene) -> None:
     assert not thread.is_alive()
 
 
-def test_a_lost_engine_is_reported_immediately(scene: Scene) -> None:
+def test_a_lost_engine_is_reported_immediately(scene):
     [container] = scene.containers
     scene.follow()
     container.follower()
@@ -274,7 +269,7 @@ def test_a_lost_engine_is_reported_immediately(scene: Scene) -> None:
     assert "Cannot connect to the Docker Engine" in line.message
 
 
-def test_the_history_of_many_containers_is_chronological(tmp_path: Path) -> None:
+def test_the_history_of_many_containers_is_chronological(tmp_path):
     with FakeDocker() as fake:
         scene = Scene(fake, tmp_path, "cluster_sync_1", "cluster_sync_2")
         one, two = scene.containers
@@ -285,13 +280,13 @@ def test_the_history_of_many_containers_is_chronological(tmp_path: Path) -> None
     assert [line.service for line in lines][:2] == ["cluster_sync_1", "cluster_sync_2"]
 
 
-def test_only_the_last_lines_are_requested_from_the_engine(scene: Scene) -> None:
+def test_only_the_last_lines_are_requested_from_the_engine(scene):
     [container] = scene.containers
     container.written = [f"{stamp(second)} line {second}\n" for second in range(1, 10)]
     assert scene.fake.engine().last_lines(scene.project, container.name, 2) == ["line 8", "line 9"]
 
 
-def test_an_abandoned_follower_leaves_no_thread(scene: Scene) -> None:
+def test_an_abandoned_follower_leaves_no_thread(scene):
     [container] = scene.containers
     container.written = [f"{stamp(1)} one\n"]
     lines = scene.fake.engine().logs(scene.project, scene.names, follow=True, since=None)
@@ -299,7 +294,7 @@ def test_an_abandoned_follower_leaves_no_thread(scene: Scene) -> None:
     live = threading.Thread(target=lambda: container.follower().put(f"{stamp(2)} two\n"))
     live.start()
     assert next(lines).line == "two"
-    lines.close()  # type: ignore[attr-defined]  # it is a generator
+    lines.close()
     for thread in threading.enumerate():
         if thread.name.startswith("docker-"):
             thread.join(LIMIT)

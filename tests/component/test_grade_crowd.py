@@ -1,14 +1,11 @@
 """The clients of `votesync grade` in their threads."""
 
-from __future__ import annotations
-
 import threading
-from pathlib import Path
 
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
-from votesync_cli.lab.grade.clients import PendingMessage, TrialClient
+from votesync_cli.lab.grade.clients import TrialClient
 from votesync_cli.lab.grade.crowd import Crowd
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.scenarios import Phase
@@ -19,12 +16,12 @@ class AnsweredLate(TrialClient):
 
     asked = threading.Semaphore(0)
 
-    def deliver(self, draft: PendingMessage, halt: threading.Event, only: int | None = None) -> bool:
+    def deliver(self, draft, halt, only=None):
         self.asked.release()
         return not halt.is_set() and halt.wait(LIMIT)
 
 
-def test_twins_can_be_stopped_between_two_messages(tmp_path: Path) -> None:
+def test_twins_can_be_stopped_between_two_messages(tmp_path):
     nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
     reader = FileReader(tmp_path / "output.txt")
     clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, moves=True) for node in nodes]

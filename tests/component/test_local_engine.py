@@ -1,7 +1,5 @@
 """The local engine with a few lines of Python as services: states, signals, exit codes, environments, logs."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -10,7 +8,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,22 +35,22 @@ from tests.waiting import until
 from votesync_cli.engines.local import ports
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.project.services import ComposeProject, Port
+from votesync_cli.project.services import Port
 
 
 @pytest.fixture(autouse=True)
-def _nothing_is_left(tmp_path: Path) -> Iterator[None]:
+def _nothing_is_left(tmp_path):
     yield
     sweep(tmp_path)
 
 
 @pytest.fixture
-def engine() -> LocalEngine:
+def engine():
     return LocalEngine()
 
 
 @pytest.fixture
-def waiter(engine: LocalEngine, tmp_path: Path) -> Iterator[ComposeProject]:
+def waiter(engine, tmp_path):
     made = project(tmp_path, node(tmp_path, 0))
     start_all(engine, made)
     until(lambda: "up" in log_of(made, "cluster_sync_1"), "the service starts")
@@ -61,7 +58,7 @@ def waiter(engine: LocalEngine, tmp_path: Path) -> Iterator[ComposeProject]:
     remove_all(engine, made)
 
 
-def test_a_service_runs_in_its_own_session_away_from_any_terminal(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_a_service_runs_in_its_own_session_away_from_any_terminal(engine, waiter):
     pid = seen(engine, waiter, "cluster_sync_1").pid
     assert pid is not None
     assert os.getsid(pid) != os.getsid(0)
@@ -72,10 +69,11 @@ def test_a_service_runs_in_its_own_session_away_from_any_terminal(engine: LocalE
     assert [path for path in descriptors(pid) if path not in held] == ["/dev/null", log, log]
 
 
-def test_a_service_outlives_the_command_that_started_it(engine: LocalEngine, tmp_path: Path) -> None:
+def test_a_service_outlives_the_command_that_started_it(engine, tmp_path):
     made = project(tmp_path, service("client_1", WAITER, tmp_path))
     code = (
         "import sys; from pathlib import Path; from tests.component.local_projects import *\n"
+        "from votesync_cli.engines.local.engine import LocalEngine\n"
         "d = Path(sys.argv[1]); start_all(LocalEngine(), project(d, service('client_1', WAITER, d)))"
     )
     subprocess.run([sys.executable, "-c", code, str(tmp_path)], check=True, start_new_session=True)
@@ -86,7 +84,7 @@ def test_a_service_outlives_the_command_that_started_it(engine: LocalEngine, tmp
 @pytest.mark.parametrize(
     ("code", "expected"), [("raise SystemExit(7)", 7), ("print('done')", 0), ("import os; os.abort()", 134)]
 )
-def test_the_exit_code_is_known_although_nobody_waited(engine: LocalEngine, tmp_path: Path, code: str, expected: int) -> None:
+def test_the_exit_code_is_known_although_nobody_waited(engine, tmp_path, code, expected):
     made = project(tmp_path, service("client_1", code, tmp_path))
     start_all(engine, made)
     until(lambda: seen(LocalEngine(), made, "client_1").state == "exited", "the service ends")
@@ -94,7 +92,7 @@ def test_the_exit_code_is_known_although_nobody_waited(engine: LocalEngine, tmp_
     remove_all(engine, made)
 
 
-def test_a_killed_service_shows_137_and_stays_dead_until_start(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_a_killed_service_shows_137_and_stays_dead_until_start(engine, waiter):
     first = seen(engine, waiter, "cluster_sync_1")
     engine.kill(waiter, "cluster_sync_1")
     dead = seen(engine, waiter, "cluster_sync_1")
@@ -108,7 +106,7 @@ def test_a_killed_service_shows_137_and_stays_dead_until_start(engine: LocalEngi
     assert again.client_address == first.client_address
 
 
-def test_the_exit_code_is_awaited_if_the_machine_is_busy(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_the_exit_code_is_awaited_if_the_machine_is_busy(engine, waiter):
     pid = seen(engine, waiter, "cluster_sync_1").pid
     assert pid is not None
     supervisor = psutil.Process(pid).parent()
@@ -122,7 +120,7 @@ def test_the_exit_code_is_awaited_if_the_machine_is_busy(engine: LocalEngine, wa
     slow.join()
 
 
-def test_a_killed_supervisor_loses_only_the_exit_code(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_a_killed_supervisor_loses_only_the_exit_code(engine, waiter):
     pid = seen(engine, waiter, "cluster_sync_1").pid
     assert pid is not None
     supervisor = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -136,7 +134,7 @@ def test_a_killed_supervisor_loses_only_the_exit_code(engine: LocalEngine, waite
     assert seen(engine, waiter, "cluster_sync_1").state == "running"
 
 
-def test_a_supervisor_ignores_sigterm(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_a_supervisor_ignores_sigterm(engine, waiter):
     pid = seen(engine, waiter, "cluster_sync_1").pid
     assert pid is not None
     supervisor = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -146,7 +144,7 @@ def test_a_supervisor_ignores_sigterm(engine: LocalEngine, waiter: ComposeProjec
     assert seen(engine, waiter, "cluster_sync_1").exit_code == 137
 
 
-def test_stop_sends_sigterm_first(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_stop_sends_sigterm_first(engine, waiter):
     engine.stop(waiter, "cluster_sync_1")
     assert seen(engine, waiter, "cluster_sync_1").exit_code == 0
     assert log_of(waiter, "cluster_sync_1").endswith("bye\n")
@@ -155,7 +153,7 @@ def test_stop_sends_sigterm_first(engine: LocalEngine, waiter: ComposeProject) -
         engine.stop(waiter, "cluster_sync_9")
 
 
-def test_stop_kills_a_service_that_ignores_sigterm(engine: LocalEngine, tmp_path: Path) -> None:
+def test_stop_kills_a_service_that_ignores_sigterm(engine, tmp_path):
     made = project(tmp_path, service("client_1", STUBBORN, tmp_path))
     start_all(engine, made)
     until(lambda: "up" in log_of(made, "client_1"), "the service starts")
@@ -164,7 +162,7 @@ def test_stop_kills_a_service_that_ignores_sigterm(engine: LocalEngine, tmp_path
     remove_all(engine, made)
 
 
-def test_pause_and_unpause(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_pause_and_unpause(engine, waiter):
     engine.pause(waiter, "cluster_sync_1")
     paused = seen(engine, waiter, "cluster_sync_1")
     assert paused.state == "paused"
@@ -181,15 +179,13 @@ def test_pause_and_unpause(engine: LocalEngine, waiter: ComposeProject) -> None:
         engine.unpause(waiter, "cluster_sync_1")
 
 
-def test_a_paused_service_can_be_stopped(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_a_paused_service_can_be_stopped(engine, waiter):
     engine.pause(waiter, "cluster_sync_1")
     engine.stop(waiter, "cluster_sync_1")
     assert seen(engine, waiter, "cluster_sync_1").exit_code == 0
 
 
-def test_the_environment_is_that_of_the_compose_file_on_loopback(
-    engine: LocalEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_environment_is_that_of_the_compose_file_on_loopback(engine, tmp_path, monkeypatch):
     monkeypatch.setenv("SECRET_OF_THE_USER", "1")
     monkeypatch.setenv("PYTHONSTARTUP", "/nowhere")
     peers = "0=cluster_sync_1:6000,1=cluster_sync_2:6001"
@@ -217,7 +213,7 @@ def test_the_environment_is_that_of_the_compose_file_on_loopback(
     remove_all(engine, made)
 
 
-def test_a_port_in_use_is_avoided_and_all_services_know(engine: LocalEngine, tmp_path: Path) -> None:
+def test_a_port_in_use_is_avoided_and_all_services_know(engine, tmp_path):
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -234,7 +230,7 @@ def test_a_port_in_use_is_avoided_and_all_services_know(engine: LocalEngine, tmp
     remove_all(engine, made)
 
 
-def test_a_published_port_in_use_is_reported(engine: LocalEngine, tmp_path: Path) -> None:
+def test_a_published_port_in_use_is_reported(engine, tmp_path):
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -243,7 +239,7 @@ def test_a_published_port_in_use_is_reported(engine: LocalEngine, tmp_path: Path
         with pytest.raises(EnvironmentFault, match=f"Port {taken} .* is already in use") as caught:
             engine.prepare(made, lambda _: None)
         assert caught.value.exit_code == 4
-    said: list[str] = []
+    said = []
     engine.prepare(made, said.append)
     engine.create(made, made.services[0])
     assert seen(engine, made, "cluster_sync_1").client_address == f"127.0.0.1:{taken}"
@@ -251,7 +247,7 @@ def test_a_published_port_in_use_is_reported(engine: LocalEngine, tmp_path: Path
     remove_all(engine, made)
 
 
-def test_start_reports_a_port_that_is_now_in_use(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_start_reports_a_port_that_is_now_in_use(engine, waiter):
     address = seen(engine, waiter, "cluster_sync_1").client_address
     assert address is not None
     engine.kill(waiter, "cluster_sync_1")
@@ -263,9 +259,7 @@ def test_start_reports_a_port_that_is_now_in_use(engine: LocalEngine, waiter: Co
     assert seen(engine, waiter, "cluster_sync_1").exit_code == 137
 
 
-def test_the_ports_of_a_project_are_its_own_even_while_nothing_of_it_runs(
-    engine: LocalEngine, waiter: ComposeProject, tmp_path: Path
-) -> None:
+def test_the_ports_of_a_project_are_its_own_even_while_nothing_of_it_runs(engine, waiter, tmp_path):
     engine.kill(waiter, "cluster_sync_1")
     other = project(tmp_path / "other", node(tmp_path / "other", 0))
     start_all(engine, other)
@@ -275,9 +269,7 @@ def test_the_ports_of_a_project_are_its_own_even_while_nothing_of_it_runs(
     remove_all(engine, other)
 
 
-def test_an_unusable_directory_for_port_reservations_is_reported(
-    engine: LocalEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_unusable_directory_for_port_reservations_is_reported(engine, tmp_path, monkeypatch):
     monkeypatch.setattr(ports, "_COMMON", tmp_path / "missing" / "ports")
     (tmp_path / f"votesync-{os.getuid()}").write_text("somebody else's")
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
@@ -289,7 +281,7 @@ def test_an_unusable_directory_for_port_reservations_is_reported(
     assert "TMPDIR" in caught.value.hint
 
 
-def test_health_uses_dockers_terms(engine: LocalEngine, tmp_path: Path) -> None:
+def test_health_uses_dockers_terms(engine, tmp_path):
     directory = tmp_path / ".votesync" / "data" / "cluster_sync_1"
     made = project(tmp_path, node(tmp_path, 0, sick=True))
     start_all(engine, made)
@@ -313,7 +305,7 @@ def test_health_uses_dockers_terms(engine: LocalEngine, tmp_path: Path) -> None:
     assert not left.exists(), "what a killed node left is gone"
 
 
-def test_run_has_the_services_environment_and_addresses(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_run_has_the_services_environment_and_addresses(engine, waiter):
     address = seen(engine, waiter, "cluster_sync_1").client_address
     code = "import os,sys; print(os.environ['DATA_DIR'], sys.argv[1], sys.stdin.read()); sys.exit(3)"
     done = engine.run(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"], stdin=b"hello")
@@ -328,7 +320,7 @@ def test_run_has_the_services_environment_and_addresses(engine: LocalEngine, wai
         engine.run(waiter, "cluster_sync_1", ["python", "-c", ""])
 
 
-def test_a_command_that_cannot_run_exits_with_127_and_logs_why(engine: LocalEngine, tmp_path: Path) -> None:
+def test_a_command_that_cannot_run_exits_with_127_and_logs_why(engine, tmp_path):
     ghost = service("client_1", "", tmp_path)
     values = {field: getattr(ghost, field) for field in ghost.__dataclass_fields__}
     made = project(tmp_path, type(ghost)(**{**values, "command": ("no-such-program",)}))
@@ -340,7 +332,7 @@ def test_a_command_that_cannot_run_exits_with_127_and_logs_why(engine: LocalEngi
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start processes as somebody else")
-def test_under_sudo_services_run_as_the_user_of_the_compose_file(engine: LocalEngine) -> None:
+def test_under_sudo_services_run_as_the_user_of_the_compose_file(engine):
     with tempfile.TemporaryDirectory() as place:  # pytest's own directories are closed to other users
         directory = Path(place)
         directory.chmod(0o755)
@@ -357,7 +349,7 @@ def test_under_sudo_services_run_as_the_user_of_the_compose_file(engine: LocalEn
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start processes as somebody else")
-def test_sudo_leaves_no_file_to_root(engine: LocalEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sudo_leaves_no_file_to_root(engine, monkeypatch):
     monkeypatch.setenv("SUDO_UID", "1234")
     monkeypatch.setenv("SUDO_GID", "2345")
     with tempfile.TemporaryDirectory() as place:
@@ -377,7 +369,7 @@ def test_sudo_leaves_no_file_to_root(engine: LocalEngine, monkeypatch: pytest.Mo
         remove_all(engine, made)
 
 
-def test_down_keeps_the_data_and_removes_everything_else(engine: LocalEngine, waiter: ComposeProject) -> None:
+def test_down_keeps_the_data_and_removes_everything_else(engine, waiter):
     journal = waiter.state_dir / "data" / "cluster_sync_1"
     (journal / "0.journal").write_text("x")
     (waiter.directory / "shared_data" / "output.txt").write_text("y")
@@ -392,12 +384,12 @@ def test_down_keeps_the_data_and_removes_everything_else(engine: LocalEngine, wa
     assert engine.teardown(waiter) == []
 
 
-def _environment(pid: int | None) -> dict[str, str]:
+def _environment(pid):
     pairs = Path(f"/proc/{pid}/environ").read_bytes().decode().split("\0")
     return dict(pair.split("=", 1) for pair in pairs if pair)
 
 
-def _answer(listening: socket.socket, reply: bytes) -> None:
+def _answer(listening, reply):
     asker, _ = listening.accept()
     with asker:
         asker.recv(1024)

@@ -1,10 +1,7 @@
 """The local engine's logs: chronological, followed across restarts, ended when the services have ended."""
 
-from __future__ import annotations
-
 import queue
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,10 +9,8 @@ import pytest
 from node_runtime.protocol import votelog
 from tests.component.local_projects import file_of, log_of, project, remove_all, seen, service, start_all, sweep
 from tests.waiting import LIMIT, until
-from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.local import logs
 from votesync_cli.engines.local.engine import LocalEngine
-from votesync_cli.project.services import ComposeProject
 
 COUNTER = """
 import os, signal
@@ -26,18 +21,18 @@ print("end, without a newline", end="", flush=True)
 """
 
 
-def _event(ts: float, node: int = 0) -> str:
+def _event(ts, node=0):
     return votelog.encode({"ts": ts, "mono": 1, "node": node, "event": "stop", "term": 1, "reason": "x"}).decode()
 
 
 @pytest.fixture(autouse=True)
-def _nothing_is_left(tmp_path: Path) -> Iterator[None]:
+def _nothing_is_left(tmp_path):
     yield
     sweep(tmp_path)
 
 
 @pytest.fixture
-def written(tmp_path: Path) -> ComposeProject:
+def written(tmp_path):
     """Two services' logs, by hand."""
     made = project(tmp_path, service("client_1", "", tmp_path), service("client_2", "", tmp_path, id=1))
     place = file_of(made).parent
@@ -47,12 +42,12 @@ def written(tmp_path: Path) -> ComposeProject:
     return made
 
 
-def _read(made: ComposeProject, *, since: float | None = None) -> list[tuple[str, float]]:
+def _read(made, *, since=None):
     lines = LocalEngine().logs(made, ["client_1", "client_2", "client_3"], follow=False, since=since)
     return [(line.service[-1:] + (":" + line.line if line.line[:1] != "{" else ""), line.ts) for line in lines]
 
 
-def test_only_the_end_of_a_long_log_is_read_if_that_is_enough(tmp_path: Path) -> None:
+def test_only_the_end_of_a_long_log_is_read_if_that_is_enough(tmp_path):
     log = tmp_path / "long.log"
     log.write_text("".join(_event(float(second)) + "a traceback\n" * (second % 3) for second in range(1, 10_000)))
     whole = [line for line in logs.read({"a": log}, None, None) if line.ts]
@@ -62,7 +57,7 @@ def test_only_the_end_of_a_long_log_is_read_if_that_is_enough(tmp_path: Path) ->
     assert len(list(logs.LogTail("a", log, 9990.0).read())) < 2000
 
 
-def test_lines_are_chronological(written: ComposeProject) -> None:
+def test_lines_are_chronological(written):
     assert _read(written) == [
         ("1:first", 0.0),
         ("1", 1.5),
@@ -73,11 +68,11 @@ def test_lines_are_chronological(written: ComposeProject) -> None:
     ]
 
 
-def test_since_skips_earlier_lines(written: ComposeProject) -> None:
+def test_since_skips_earlier_lines(written):
     assert _read(written, since=2.0) == [("2", 2.5), ("1", 4.0), ("2:no newline", 0.0)]
 
 
-def test_the_last_lines_are_read_from_the_end(written: ComposeProject) -> None:
+def test_the_last_lines_are_read_from_the_end(written):
     log, engine = file_of(written).parent / "client_2.log", LocalEngine()
     lines = [f"line {number} " + "é" * (number % 50) for number in range(5000)]
     log.write_text("\n".join(lines) + "\n")
@@ -89,7 +84,7 @@ def test_the_last_lines_are_read_from_the_end(written: ComposeProject) -> None:
     assert engine.last_lines(written, "client_2", 2) == engine.last_lines(written, "client_3", 2) == []
 
 
-def test_invalid_utf8_does_not_stop_the_reader(written: ComposeProject) -> None:
+def test_invalid_utf8_does_not_stop_the_reader(written):
     log = file_of(written).parent / "client_2.log"
     log.write_bytes(b"\xff\xfe broken\n" + b"x" * (3 << 20) + b"\nend\n")
     lines = [line.line for line in LocalEngine().logs(written, ["client_2"], follow=False, since=None)]
@@ -98,7 +93,7 @@ def test_invalid_utf8_does_not_stop_the_reader(written: ComposeProject) -> None:
     assert lines[-1] == "end"
 
 
-def test_follow_continues_after_a_restart_and_ends_with_the_last_service(tmp_path: Path) -> None:
+def test_follow_continues_after_a_restart_and_ends_with_the_last_service(tmp_path):
     made, engine = (
         project(tmp_path, service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1)),
         LocalEngine(),
@@ -118,7 +113,7 @@ def test_follow_continues_after_a_restart_and_ends_with_the_last_service(tmp_pat
     remove_all(engine, made)
 
 
-def test_follow_continues_with_a_recreated_service(tmp_path: Path) -> None:
+def test_follow_continues_with_a_recreated_service(tmp_path):
     made, engine = (
         project(tmp_path, service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1)),
         LocalEngine(),
@@ -138,7 +133,7 @@ def test_follow_continues_with_a_recreated_service(tmp_path: Path) -> None:
     assert not follower.is_alive()
 
 
-def test_follow_reads_a_longer_file_that_replaced_the_current_one(tmp_path: Path) -> None:
+def test_follow_reads_a_longer_file_that_replaced_the_current_one(tmp_path):
     log = tmp_path / "a.log"
     log.write_text("old\n")
     looks = iter([True, False])
@@ -149,23 +144,23 @@ def test_follow_reads_a_longer_file_that_replaced_the_current_one(tmp_path: Path
     assert [line.line for line in lines] == ["new and longer", "than before"]
 
 
-def test_an_abandoned_reader_closes_its_files(written: ComposeProject) -> None:
+def test_an_abandoned_reader_closes_its_files(written):
     lines = LocalEngine().logs(written, ["client_1"], follow=True, since=None)
     assert next(lines).line == "first"
     log = str(file_of(written).parent / "client_1.log")
     assert log in _open_files()
-    lines.close()  # type: ignore[attr-defined]  # a generator, whatever the protocol promises
+    lines.close()
     assert log not in _open_files()
 
 
-def _open_files() -> set[str]:
+def _open_files():
     return {str(entry.resolve()) for entry in Path("/proc/self/fd").iterdir()}
 
 
-def _follow(lines: Iterator[LogLine]) -> tuple[queue.Queue[LogLine], threading.Thread]:
-    got: queue.Queue[LogLine] = queue.Queue()
+def _follow(lines):
+    got = queue.Queue()
 
-    def pump() -> None:
+    def pump():
         for line in lines:
             got.put(line)
 
@@ -174,5 +169,5 @@ def _follow(lines: Iterator[LogLine]) -> tuple[queue.Queue[LogLine], threading.T
     return got, thread
 
 
-def _next(got: queue.Queue[LogLine]) -> LogLine:
+def _next(got):
     return got.get(timeout=LIMIT)

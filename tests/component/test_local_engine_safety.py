@@ -1,14 +1,11 @@
 """The local engine when things go wrong: crashes halfway, reused pids, damaged files, copied projects, concurrent commands."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
@@ -38,13 +35,13 @@ from votesync_cli.engines.local.processes import MarkedProcess, look, make_mark,
 from votesync_cli.engines.local.state import Damaged
 from votesync_cli.engines.plan import plan
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.services import ComposeProject
 
 # Starts one service and dies by SIGKILL at a chosen step of it.
 CRASHER = """
 import os, signal, sys
 from pathlib import Path
 from tests.component.local_projects import *
+from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.engines.local.lifecycle import Lifecycle
 step, directory = sys.argv[1], Path(sys.argv[2])
 true_spawn = Lifecycle._spawn
@@ -59,16 +56,16 @@ start_all(LocalEngine(), project(directory, node(directory, 0)))
 
 
 @pytest.fixture(autouse=True)
-def _nothing_is_left(tmp_path: Path) -> Iterator[None]:
+def _nothing_is_left(tmp_path):
     yield
     sweep(tmp_path)
 
 
 @pytest.fixture(params=["Linux", "macOS"])
-def system(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
+def system(request, monkeypatch):
     """This system, and one that shows no process the environment of another."""
 
-    def hidden(process: psutil.Process) -> dict[str, str]:
+    def hidden(process):
         raise psutil.AccessDenied(process.pid)
 
     if request.param == "macOS":
@@ -76,20 +73,20 @@ def system(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> s
     return str(request.param)
 
 
-def _crash(step: str, directory: Path) -> ComposeProject:
+def _crash(step, directory):
     done = subprocess.run([sys.executable, "-c", CRASHER, step, str(directory)], check=False)
     assert done.returncode == -signal.SIGKILL
     return project(directory, node(directory, 0))
 
 
-def _pid(engine: LocalEngine, made: ComposeProject, name: str) -> int:
+def _pid(engine, made, name):
     pid = seen(engine, made, name).pid
     assert pid is not None
     return pid
 
 
 @pytest.mark.usefixtures("system")
-def test_a_service_without_a_recorded_pid_is_found_and_stopped(tmp_path: Path) -> None:
+def test_a_service_without_a_recorded_pid_is_found_and_stopped(tmp_path):
     made, engine = _crash("after", tmp_path), LocalEngine()
     assert json.loads(file_of(made).read_text())["records"]["cluster_sync_1"]["own"] is None
     found = seen(engine, made, "cluster_sync_1")
@@ -100,7 +97,7 @@ def test_a_service_without_a_recorded_pid_is_found_and_stopped(tmp_path: Path) -
     assert engine.observe(made) == []
 
 
-def test_a_record_without_a_process_can_be_started_or_removed(tmp_path: Path) -> None:
+def test_a_record_without_a_process_can_be_started_or_removed(tmp_path):
     made, engine = _crash("before", tmp_path), LocalEngine()
     assert seen(engine, made, "cluster_sync_1").state == "created"
     engine.start(made, "cluster_sync_1")
@@ -109,7 +106,7 @@ def test_a_record_without_a_process_can_be_started_or_removed(tmp_path: Path) ->
 
 
 @pytest.mark.usefixtures("system")
-def test_a_reused_pid_is_left_alone(tmp_path: Path) -> None:
+def test_a_reused_pid_is_left_alone(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     engine.kill(made, "cluster_sync_1")
@@ -128,7 +125,7 @@ def test_a_reused_pid_is_left_alone(tmp_path: Path) -> None:
             stranger.kill()
 
 
-def test_another_start_of_the_same_service_is_not_signalled(tmp_path: Path) -> None:
+def test_another_start_of_the_same_service_is_not_signalled(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     here = look(_pid(engine, made, "cluster_sync_1"))
@@ -138,7 +135,7 @@ def test_another_start_of_the_same_service_is_not_signalled(tmp_path: Path) -> N
     remove_all(engine, made)
 
 
-def test_the_state_file_of_an_older_version_can_be_read(tmp_path: Path) -> None:
+def test_the_state_file_of_an_older_version_can_be_read(tmp_path):
     """The older format had more than the pid of each process."""
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
@@ -153,7 +150,7 @@ def test_the_state_file_of_an_older_version_can_be_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "damage", ["", "{", '{"format": 1}', '{"format": 2, "directory": "", "ports": {}, "records": {}}', "[]", "\0"]
 )
-def test_a_damaged_state_file_is_reported_and_down_still_works(tmp_path: Path, damage: str) -> None:
+def test_a_damaged_state_file_is_reported_and_down_still_works(tmp_path, damage):
     made, engine = project(tmp_path, node(tmp_path, 0), service("client_1", WAITER, tmp_path)), LocalEngine()
     start_all(engine, made)
     pids = [_pid(engine, made, one.name) for one in made.services]
@@ -177,7 +174,7 @@ def test_a_damaged_state_file_is_reported_and_down_still_works(tmp_path: Path, d
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has a disk that is always full")
-def test_down_works_on_a_full_disk(tmp_path: Path) -> None:
+def test_down_works_on_a_full_disk(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0), service("client_1", WAITER, tmp_path)), LocalEngine()
     start_all(engine, made)
     file_of(made).with_name("state.json.new").symlink_to("/dev/full")
@@ -186,7 +183,7 @@ def test_down_works_on_a_full_disk(tmp_path: Path) -> None:
     remove_all(engine, made)
 
 
-def test_down_finds_running_services_after_their_files_were_removed(tmp_path: Path) -> None:
+def test_down_finds_running_services_after_their_files_were_removed(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     pid = _pid(engine, made, "cluster_sync_1")
@@ -195,7 +192,7 @@ def test_down_finds_running_services_after_their_files_were_removed(tmp_path: Pa
     assert not is_alive(pid)
 
 
-def test_up_recreates_running_services_after_their_files_were_removed(tmp_path: Path) -> None:
+def test_up_recreates_running_services_after_their_files_were_removed(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     pid = _pid(engine, made, "cluster_sync_1")
@@ -210,7 +207,7 @@ def test_up_recreates_running_services_after_their_files_were_removed(tmp_path: 
     remove_all(engine, made)
 
 
-def test_down_accepts_that_a_service_ends_by_itself_while_its_record_is_damaged(tmp_path: Path) -> None:
+def test_down_accepts_that_a_service_ends_by_itself_while_its_record_is_damaged(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     file_of(made).write_text("{", encoding="utf-8")
@@ -219,7 +216,7 @@ def test_down_accepts_that_a_service_ends_by_itself_while_its_record_is_damaged(
     remove_all(engine, made)
 
 
-def test_down_needs_no_compose_file(tmp_path: Path) -> None:
+def test_down_needs_no_compose_file(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     pid = _pid(engine, made, "cluster_sync_1")
@@ -228,7 +225,7 @@ def test_down_needs_no_compose_file(tmp_path: Path) -> None:
     assert engine.observe(made) == []
 
 
-def test_teardown_alone_stops_leftover_processes(tmp_path: Path) -> None:
+def test_teardown_alone_stops_leftover_processes(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     pid = _pid(engine, made, "cluster_sync_1")
@@ -236,7 +233,7 @@ def test_teardown_alone_stops_leftover_processes(tmp_path: Path) -> None:
     assert not is_alive(pid)
 
 
-def test_two_projects_in_one_directory_do_not_interfere(tmp_path: Path) -> None:
+def test_two_projects_in_one_directory_do_not_interfere(tmp_path):
     engine = LocalEngine()
     both = [
         project(tmp_path, node(tmp_path, 0, PEERS="0=cluster_sync_1:6000", CLUSTER_PORT="6000"), name=name)
@@ -251,7 +248,7 @@ def test_two_projects_in_one_directory_do_not_interfere(tmp_path: Path) -> None:
     remove_all(engine, both[1])
 
 
-def test_concurrent_ups_never_choose_the_same_port(tmp_path: Path) -> None:
+def test_concurrent_ups_never_choose_the_same_port(tmp_path):
     """Both choose before either has bound anything."""
     engines = LocalEngine(), LocalEngine()
     both = [project(tmp_path / name, node(tmp_path / name, 0)) for name in ("a", "b")]
@@ -263,9 +260,7 @@ def test_concurrent_ups_never_choose_the_same_port(tmp_path: Path) -> None:
         remove_all(engine, made)
 
 
-def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(tmp_path, monkeypatch):
     one, other = Reservations(), Reservations()
     for user, reservations, is_first in (("one", one, True), ("other", other, False)):
         (tmp_path / user).mkdir()
@@ -276,7 +271,7 @@ def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(
     other.release()
 
 
-def test_a_port_stays_reserved_while_its_node_is_down(tmp_path: Path) -> None:
+def test_a_port_stays_reserved_while_its_node_is_down(tmp_path):
     made = project(tmp_path / "a", node(tmp_path / "a", 0), node(tmp_path / "a", 1))
     start_all(LocalEngine(), made)
     ports = json.loads(file_of(made).read_text())["ports"]["cluster_sync_1"]
@@ -293,7 +288,7 @@ def test_a_port_stays_reserved_while_its_node_is_down(tmp_path: Path) -> None:
     remove_all(engine, made)
 
 
-def test_a_service_that_exists_is_not_created_again(tmp_path: Path) -> None:
+def test_a_service_that_exists_is_not_created_again(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     with pytest.raises(CommandFailed, match="already exists"):
@@ -301,7 +296,7 @@ def test_a_service_that_exists_is_not_created_again(tmp_path: Path) -> None:
     remove_all(engine, made)
 
 
-def test_a_copy_of_a_running_project_does_not_own_its_services(tmp_path: Path) -> None:
+def test_a_copy_of_a_running_project_does_not_own_its_services(tmp_path):
     made, engine = project(tmp_path / "one", node(tmp_path / "one", 0)), LocalEngine()
     start_all(engine, made)
     shutil.copytree(tmp_path / "one", tmp_path / "two")
@@ -316,7 +311,7 @@ def test_a_copy_of_a_running_project_does_not_own_its_services(tmp_path: Path) -
     remove_all(engine, made)
 
 
-def test_a_project_moved_while_running_keeps_its_services(tmp_path: Path) -> None:
+def test_a_project_moved_while_running_keeps_its_services(tmp_path):
     made, engine = project(tmp_path / "one", node(tmp_path / "one", 0)), LocalEngine()
     start_all(engine, made)
     pid = _pid(engine, made, "cluster_sync_1")
@@ -327,7 +322,7 @@ def test_a_project_moved_while_running_keeps_its_services(tmp_path: Path) -> Non
     assert not is_alive(pid)
 
 
-def test_the_state_file_is_written_atomically(tmp_path: Path) -> None:
+def test_the_state_file_is_written_atomically(tmp_path):
     """A reader that polls while services come and go sees only complete files."""
     made, engine = project(tmp_path, *(service(f"client_{one}", "", tmp_path) for one in range(1, 6))), LocalEngine()
     engine.prepare(made, lambda _: None)
@@ -345,7 +340,7 @@ def test_the_state_file_is_written_atomically(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("system")
-def test_the_two_processes_of_a_service_are_distinguished(tmp_path: Path) -> None:
+def test_the_two_processes_of_a_service_are_distinguished(tmp_path):
     made, engine = project(tmp_path, node(tmp_path, 0)), LocalEngine()
     start_all(engine, made)
     until(lambda: "up" in log_of(made, "cluster_sync_1"), "the service starts")
@@ -355,11 +350,11 @@ def test_the_two_processes_of_a_service_are_distinguished(tmp_path: Path) -> Non
     remove_all(engine, made)
 
 
-def test_a_process_mark_works_with_unusual_directory_names() -> None:
+def test_a_process_mark_works_with_unusual_directory_names():
     assert service_of(MarkedProcess(1, make_mark("/a b|c", "client_1", "ff"), is_service=True, is_stopped=False)) == "client_1"
 
 
-def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(tmp_path, monkeypatch):
     made, engine, said = project(tmp_path, node(tmp_path, 0)), LocalEngine(), []
     monkeypatch.setattr(choice, "ENGINES", {"memory": MemoryEngine, "local": LocalEngine})
     monkeypatch.setattr(choice, "AUTOMATIC", ("memory", "local"))

@@ -1,13 +1,9 @@
 """Who owns the shared file, checked before anything starts; and a fresh start, which deletes nothing."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess
 import sys
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -21,20 +17,20 @@ from votesync_cli.engines import choice
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.project import project_files, services
-from votesync_cli.project.compose_file import ComposeProject, parse, render
+from votesync_cli.project.compose_file import parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 
-def make(directory: Path, nodes: int = 3) -> ComposeProject:
+def make(directory, nodes=3):
     return parse(render(ClusterSpec(cluster="demo", nodes=nodes)), directory / "compose.yml", "demo", {})
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> ComposeProject:
+def project(tmp_path):
     return make(tmp_path)
 
 
-def has_run(project: ComposeProject, output: bytes = b"") -> None:
+def has_run(project, output=b""):
     """What nodes leave behind."""
     marks = project.shared_dir / MARK_DIR / project.cluster
     marks.mkdir(parents=True)
@@ -47,21 +43,21 @@ def has_run(project: ComposeProject, output: bytes = b"") -> None:
     project_files.note_members(project)
 
 
-def test_the_file_names_match_those_of_the_node() -> None:
+def test_the_file_names_match_those_of_the_node():
     assert (services.OUTPUT, project_files.MARKS, project_files.LOCK) == (OUTPUT_NAME, MARK_DIR, LOCK_NAME)
 
 
-def test_an_empty_project_is_valid(project: ComposeProject) -> None:
+def test_an_empty_project_is_valid(project):
     project_files.check_journals(project)
 
 
-def test_an_empty_output_belongs_to_no_cluster(project: ComposeProject) -> None:
+def test_an_empty_output_belongs_to_no_cluster(project):
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
     project_files.check_journals(project)
 
 
-def test_a_foreign_output_is_rejected_with_both_solutions(project: ComposeProject) -> None:
+def test_a_foreign_output_is_rejected_with_both_solutions(project):
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"mine")
     with pytest.raises(CheckFailed) as caught:
@@ -75,12 +71,12 @@ def test_a_foreign_output_is_rejected_with_both_solutions(project: ComposeProjec
     assert "`votesync down`, then `votesync up --fresh`" in caught.value.hint
 
 
-def test_a_cluster_continues_with_its_own_output(project: ComposeProject) -> None:
+def test_a_cluster_continues_with_its_own_output(project):
     has_run(project, b"ours")
     project_files.check_journals(project)
 
 
-def test_rule_28_a_lost_journal_is_reported(project: ComposeProject) -> None:
+def test_rule_28_a_lost_journal_is_reported(project):
     has_run(project, b"ours")
     assert project.nodes[1].data_dir is not None
     for path in project.nodes[1].data_dir.iterdir():
@@ -89,7 +85,7 @@ def test_rule_28_a_lost_journal_is_reported(project: ComposeProject) -> None:
         project_files.check_journals(project)
 
 
-def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project: ComposeProject) -> None:
+def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project):
     has_run(project, b"ours")
     for node, is_minority in ((project.nodes[2], True), (project.nodes[1], False)):
         assert node.data_dir is not None
@@ -104,7 +100,7 @@ def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
-def test_rule_18_a_different_number_of_nodes_is_rejected(project: ComposeProject, tmp_path: Path, nodes: int) -> None:
+def test_rule_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
         project_files.check_journals(make(tmp_path, nodes))
@@ -112,7 +108,7 @@ def test_rule_18_a_different_number_of_nodes_is_rejected(project: ComposeProject
     assert f"--nodes {nodes} --fresh" in caught.value.hint
 
 
-def test_without_journals_any_number_of_nodes_is_accepted(project: ComposeProject, tmp_path: Path) -> None:
+def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
     project_files.note_members(project)
     other = make(tmp_path, 5)
     project_files.check_journals(other)
@@ -121,7 +117,7 @@ def test_without_journals_any_number_of_nodes_is_accepted(project: ComposeProjec
     project_files.check_journals(other)
 
 
-def draft(directory: Path, nodes: int | None, *, anew: bool = False, **more: Any) -> ComposeProject:
+def draft(directory, nodes, *, anew=False, **more):
     """What `up --nodes`, or `generate` if `anew`, makes of the file in this directory."""
     common, file = Common(project="demo", file=directory / "compose.yml"), directory / "compose.yml"
     made = drafted(common, ClusterOptions(nodes=nodes, **more), force=False, anew=anew)
@@ -129,7 +125,7 @@ def draft(directory: Path, nodes: int | None, *, anew: bool = False, **more: Any
     return made.project
 
 
-def test_an_option_ends_what_an_earlier_up_asked_for_and_cannot_go_with_it(tmp_path: Path) -> None:
+def test_an_option_ends_what_an_earlier_up_asked_for_and_cannot_go_with_it(tmp_path):
     draft(tmp_path, 3, listen="0.0.0.0", insecure=True)
     assert draft(tmp_path, None, tls=True).is_secured
     assert not draft(tmp_path, None, insecure=True, listen="127.0.0.1", copies=True).is_secured
@@ -138,7 +134,7 @@ def test_an_option_ends_what_an_earlier_up_asked_for_and_cannot_go_with_it(tmp_p
         draft(tmp_path, None, tls=True, insecure=True)
 
 
-def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_meanwhile(tmp_path: Path) -> None:
+def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_meanwhile(tmp_path):
     three = draft(tmp_path, 3)
     has_run(three)
     hashes = [node.config_hash for node in three.nodes]
@@ -149,7 +145,7 @@ def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_mean
     assert [node.config_hash for node in draft(tmp_path, 4).nodes[:3]] == hashes, "even if the file is lost"
 
 
-def test_a_client_that_is_added_later_knows_the_nodes_of_today_and_the_others_do_not_restart(tmp_path: Path) -> None:
+def test_a_client_that_is_added_later_knows_the_nodes_of_today_and_the_others_do_not_restart(tmp_path):
     three = draft(tmp_path, 3)
     has_run(three)
     five = draft(tmp_path, 5)
@@ -157,7 +153,7 @@ def test_a_client_that_is_added_later_knows_the_nodes_of_today_and_the_others_do
     assert [five.service(client.name).config_hash for client in three.clients] == [each.config_hash for each in three.clients]
 
 
-def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path: Path) -> None:
+def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
     five = draft(tmp_path, 5)
     has_run(five)
     two = draft(tmp_path, 2)
@@ -171,13 +167,13 @@ def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path: Pa
     project_files.check_majority(draft(tmp_path, 3), ())
 
 
-def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path: Path) -> None:
+def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
     project_files.note_members(draft(tmp_path, 5))
     project_files.forget_members(draft(tmp_path, 5))
     assert "first" not in draft(tmp_path, 2).settings
 
 
-def test_a_fresh_start_moves_everything_and_deletes_nothing(project: ComposeProject) -> None:
+def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     has_run(project, b"ours")
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
@@ -191,7 +187,7 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project: ComposeProj
     project_files.check_journals(make(project.directory, 5))
 
 
-def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path: Path) -> None:
+def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
     has_run(make(tmp_path, 5), b"ours")
     copy = tmp_path / "shared_data" / "node_4" / OUTPUT_NAME
     copy.parent.mkdir()
@@ -201,25 +197,25 @@ def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path: P
     assert not copy.exists()
 
 
-def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too(tmp_path: Path) -> None:
+def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too(tmp_path):
     has_run(make(tmp_path, 5))
     assert len(project_files.remove_journals(make(tmp_path, 3))) == 5
 
 
-def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project: ComposeProject) -> None:
+def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
     project_files.retire(project, "node_2", 2, "now")
     assert (project.shared_dir / MARK_DIR / project.cluster / "node_2").read_bytes() == REPLACED
 
 
-def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project: ComposeProject) -> None:
+def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
         project_files.check_journals(make(project.directory, 5), up=True)
     assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
 
 
-def test_another_cluster_on_the_same_journals_is_reported(project: ComposeProject) -> None:
+def test_another_cluster_on_the_same_journals_is_reported(project):
     has_run(project, b"ours")
     project_files.check_free(project, set())
     directory = project.nodes[1].data_dir
@@ -234,15 +230,15 @@ def test_another_cluster_on_the_same_journals_is_reported(project: ComposeProjec
     project_files.check_free(project, set())
 
 
-def test_a_fresh_start_without_files_is_silent(project: ComposeProject) -> None:
+def test_a_fresh_start_without_files_is_silent(project):
     for node in project.nodes:
         assert node.data_dir is not None
         node.data_dir.mkdir(parents=True, exist_ok=True)  # as `generate` makes them
     assert project_files.move_aside(project, "20260101T000000Z") == ()
 
 
-def test_git_leaves_the_keys_and_journals_alone(tmp_path: Path) -> None:
-    def git(*words: str) -> str:
+def test_git_leaves_the_keys_and_journals_alone(tmp_path):
+    def git(*words):
         return subprocess.run(["git", *words], cwd=tmp_path, check=True, capture_output=True, text=True).stdout
 
     git("init", "-q")
@@ -257,7 +253,7 @@ def test_git_leaves_the_keys_and_journals_alone(tmp_path: Path) -> None:
     assert git("status", "--short") == ""
 
 
-def test_a_file_is_written_atomically(tmp_path: Path) -> None:
+def test_a_file_is_written_atomically(tmp_path):
     target = tmp_path / "deep" / "file"
     project_files.write_file(target, "one")
     project_files.write_file(target, "two")
@@ -267,14 +263,13 @@ def test_a_file_is_written_atomically(tmp_path: Path) -> None:
         project_files.write_file(target / "below a file", "three")
 
 
-def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path: Path) -> None:
+def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path):
     code = (
         "import sys; from pathlib import Path; from votesync_cli.project.project_files import locked\n"
         "with locked(Path(sys.argv[1]), 0.0, ''): print('held', flush=True); sys.stdin.read()"
     )
     lock = tmp_path / "lock"
     with subprocess.Popen([sys.executable, "-c", code, str(lock)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
-        assert holder.stdout is not None
         assert holder.stdout.readline() == b"held\n"
         busy = pytest.raises(EnvironmentFault, match=rf"^Somebody is busy \(process {holder.pid}\)")
         with busy, project_files.locked(lock, 0.0, "Somebody is busy"):
@@ -286,7 +281,7 @@ def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can leave a file that others cannot write")
-def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path: Path) -> None:
+def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
     code = (
         "import fcntl, os, sys; from pathlib import Path; from votesync_cli.project.project_files import locked\n"
         "os.chdir(sys.argv[1]); os.setuid(1234)\n"
@@ -297,8 +292,8 @@ def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path: Path) -> Non
     assert subprocess.run([sys.executable, "-c", code, str(tmp_path)], check=True, capture_output=True).stdout == b"held\n"
 
 
-def test_the_last_engine_of_a_project_is_preferred_but_not_required(project: ComposeProject) -> None:
-    said: list[str] = []
+def test_the_last_engine_of_a_project_is_preferred_but_not_required(project):
+    said = []
     choice.note_engine(project, "local")
     assert choice.select("auto", project, said.append).name == "local"
     choice.note_engine(project, None)

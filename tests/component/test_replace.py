@@ -1,13 +1,9 @@
 """`replace`, where an earlier run of it was interrupted."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -21,7 +17,7 @@ from votesync_cli.project.compose_file import parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 
-def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch, tmp_path):
     project = parse(render(ClusterSpec(cluster="demo", nodes=4, first=3)), tmp_path / "compose.yml", "demo", {})
     engine = MemoryEngine()
     for node in (*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)):
@@ -35,12 +31,12 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
         converge(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
 
 
-def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch):
     seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
     monkeypatch.setattr(membership, "_members", lambda *_: next(seen))
     monkeypatch.setattr(membership, "_ask", lambda *_: "")
-    engine: Any = None
+    engine = None
     nodes = [SimpleNamespace(id=node, name=f"node_{node}", environment={}) for node in WANTED]
-    project: Any = SimpleNamespace(nodes=nodes, is_secured=False)
+    project = SimpleNamespace(nodes=nodes, is_secured=False)
     converge(engine, project, time.monotonic() + 60, retired.append, lost=[2])
     assert retired == [2]

@@ -1,11 +1,7 @@
 """How `up` executes a plan on an engine, and restores the previous state if that fails."""
 
-from __future__ import annotations
-
 import time
-from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -18,22 +14,22 @@ from votesync_cli.engines.plan import changes, plan
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 from votesync_cli.progress import told_to
-from votesync_cli.project.compose_file import ComposeProject, Service, parse, render
+from votesync_cli.project.compose_file import parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> ComposeProject:
+def project(tmp_path):
     return parse(render(ClusterSpec(cluster="demo", nodes=3)), tmp_path / "compose.yml", "demo", {})
 
 
-def up(engine: MemoryEngine, project: ComposeProject, *, limit: float = 20.0, rollback: bool = True, wait: bool = True) -> None:
+def up(engine, project, *, limit=20.0, rollback=True, wait=True):
     before = engine.observe(project)
     run = Rollout(engine, project, time.monotonic() + limit)
     execute_plan(run, plan(project, before), before, wait=wait, rollback=rollback)
 
 
-def test_clients_start_after_the_nodes_are_ready(project: ComposeProject) -> None:
+def test_clients_start_after_the_nodes_are_ready(project):
     engine = MemoryEngine()
     up(engine, project)
     assert engine.calls == ["prepare demo", *(f"create {service.name}" for service in project.services)]
@@ -41,7 +37,7 @@ def test_clients_start_after_the_nodes_are_ready(project: ComposeProject) -> Non
 
 
 @pytest.mark.parametrize("place", range(6))
-def test_a_failed_create_leaves_nothing(project: ComposeProject, place: int) -> None:
+def test_a_failed_create_leaves_nothing(project, place):
     engine = MemoryEngine()
     broken = project.services[place].name
     engine.faults[f"create {broken}"] = EnvironmentFault("The disk is full.", "Make room.")
@@ -53,7 +49,7 @@ def test_a_failed_create_leaves_nothing(project: ComposeProject, place: int) -> 
     assert [call.split()[1] for call in engine.calls if call.startswith("remove")] == made[::-1]
 
 
-def test_only_changes_of_this_run_are_rolled_back(project: ComposeProject) -> None:
+def test_only_changes_of_this_run_are_rolled_back(project):
     engine = MemoryEngine()
     up(engine, project)
     engine.remove(project, "cluster_sync_3")
@@ -72,7 +68,7 @@ def test_only_changes_of_this_run_are_rolled_back(project: ComposeProject) -> No
     assert engine.prepared, "the network is not this run's"
 
 
-def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(project: ComposeProject) -> None:
+def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(project):
     engine = MemoryEngine()
     up(engine, project)
     engine.pause(project, "cluster_sync_2")
@@ -85,7 +81,7 @@ def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(project: Compo
     run.carry_out(steps)
 
 
-def test_a_rollback_continues_after_a_failed_step(project: ComposeProject, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_rollback_continues_after_a_failed_step(project, capfd):
     engine = MemoryEngine()
     engine.faults["create client_1"] = EnvironmentFault("No.", "Never.")
     engine.faults["remove cluster_sync_2"] = CommandFailed("It clings.", "Pull.")
@@ -95,7 +91,7 @@ def test_a_rollback_continues_after_a_failed_step(project: ComposeProject, capfd
     assert "Rollback: It clings." in capfd.readouterr().err
 
 
-def test_no_rollback_leaves_everything(project: ComposeProject) -> None:
+def test_no_rollback_leaves_everything(project):
     engine = MemoryEngine()
     engine.faults["create client_2"] = EnvironmentFault("No.", "Never.")
     with pytest.raises(EnvironmentFault):
@@ -104,7 +100,7 @@ def test_no_rollback_leaves_everything(project: ComposeProject) -> None:
     assert engine.prepared
 
 
-def test_ctrl_c_rolls_back_and_exits_with_130(project: ComposeProject) -> None:
+def test_ctrl_c_rolls_back_and_exits_with_130(project):
     engine = MemoryEngine()
     engine.faults["create cluster_sync_2"] = KeyboardInterrupt()
     with pytest.raises(Interrupted) as caught:
@@ -114,7 +110,7 @@ def test_ctrl_c_rolls_back_and_exits_with_130(project: ComposeProject) -> None:
     assert not engine.prepared
 
 
-def test_a_second_ctrl_c_explains_how_to_remove_the_rest(project: ComposeProject) -> None:
+def test_a_second_ctrl_c_explains_how_to_remove_the_rest(project):
     engine = MemoryEngine()
     engine.faults |= {"create client_1": KeyboardInterrupt(), "remove cluster_sync_2": KeyboardInterrupt()}
     with pytest.raises(Interrupted) as caught:
@@ -124,8 +120,8 @@ def test_a_second_ctrl_c_explains_how_to_remove_the_rest(project: ComposeProject
     assert (project.state_dir / "engine-demo").exists(), "down has to find the rest"
 
 
-def ended(role: str, code: int) -> Callable[[Service], Observed]:
-    def observed(service: Service) -> Observed:
+def ended(role, code):
+    def observed(service):
         if service.role == role and service.id == 1:
             return Observed(service.name, service.role, service.id, "exited", config_hash=service.config_hash, exit_code=code)
         return Observed(service.name, service.role, service.id, "running", config_hash=service.config_hash)
@@ -134,7 +130,7 @@ def ended(role: str, code: int) -> Callable[[Service], Observed]:
 
 
 @pytest.mark.parametrize(("role", "name"), [("node", "cluster_sync_2"), ("client", "client_2")])
-def test_a_failed_service_is_reported_with_its_last_lines(project: ComposeProject, role: str, name: str) -> None:
+def test_a_failed_service_is_reported_with_its_last_lines(project, role, name):
     engine = MemoryEngine()
     engine.after_create = ended(role, 3)
     with pytest.raises(VotesyncError) as caught:
@@ -145,7 +141,7 @@ def test_a_failed_service_is_reported_with_its_last_lines(project: ComposeProjec
     assert engine.services == {}
 
 
-def test_an_oom_kill_is_distinguished_from_a_manual_kill(project: ComposeProject) -> None:
+def test_an_oom_kill_is_distinguished_from_a_manual_kill(project):
     engine = MemoryEngine()
     engine.after_create = lambda service: replace(ended("node", 137)(service), starved=service.id == 1)
     engine.leader = None
@@ -155,7 +151,7 @@ def test_an_oom_kill_is_distinguished_from_a_manual_kill(project: ComposeProject
 
 
 @pytest.mark.parametrize("code", [1, 4])
-def test_an_environment_fault_of_a_node_has_its_own_exit_code(project: ComposeProject, code: int) -> None:
+def test_an_environment_fault_of_a_node_has_its_own_exit_code(project, code):
     engine = MemoryEngine()
     engine.after_create = ended("node", code)
     engine.leader = None
@@ -164,21 +160,21 @@ def test_an_environment_fault_of_a_node_has_its_own_exit_code(project: ComposePr
     assert caught.value.exit_code == code
 
 
-def test_a_client_that_finishes_immediately_is_not_a_failure(project: ComposeProject) -> None:
+def test_a_client_that_finishes_immediately_is_not_a_failure(project):
     engine = MemoryEngine()
     engine.after_create = ended("client", 0)
     up(engine, project)
     assert engine.services["client_2"].exit_code == 0
 
 
-def test_without_waiting_no_node_is_contacted(project: ComposeProject) -> None:
+def test_without_waiting_no_node_is_contacted(project):
     engine = MemoryEngine()
     engine.leader = None
     up(engine, project, wait=False)
     assert len(engine.services) == 6
 
 
-def test_nodes_that_work_are_not_replaced_while_another_one_cannot_answer(project: ComposeProject) -> None:
+def test_nodes_that_work_are_not_replaced_while_another_one_cannot_answer(project):
     engine = MemoryEngine()
     up(engine, project)
     off = replace(engine.services["cluster_sync_3"], problem="vm3 cannot be reached.")
@@ -258,12 +254,12 @@ def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings
         ({"state": "restarting"}, "client_2 does not run: it ends and is started again."),
     ],
 )
-def test_wait_says_which_client_does_not_run_where_and_why(project: ComposeProject, change: dict[str, str], why: str) -> None:
+def test_wait_says_which_client_does_not_run_where_and_why(project, change, why):
     engine, said = MemoryEngine(), list[str]()
     up(engine, project)
     for name in ("client_1", "client_3"):
         engine.services[name] = replace(engine.services[name], state="exited", exit_code=0)
-    engine.services["client_2"] = replace(engine.services["client_2"], **change)  # type: ignore[arg-type]  # all are texts
+    engine.services["client_2"] = replace(engine.services["client_2"], **change)
     with told_to(said.append), pytest.raises(TimedOut) as caught:
         await_clients(engine, project, 0.0)
     assert said == ["Waiting for 1 of 3 clients", why]

@@ -1,17 +1,9 @@
 """`make test` and `make long` run everything, regardless of failures, and print a summary."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
-import pytest
-
 from tests.run_all import main
 
 
-def test_a_failure_stops_nothing_and_the_table_shows_what_to_repeat(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_a_failure_stops_nothing_and_the_table_shows_what_to_repeat(tmp_path, monkeypatch, capfd):
     (tmp_path / "Makefile").write_text("good bad:\n\t@echo $@ $(WORD)\n\t@[ $@ = good ]\n")
     monkeypatch.chdir(tmp_path)
     assert main(["bad WORD=one", "good"]) == 1

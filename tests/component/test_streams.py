@@ -1,12 +1,9 @@
 """What a verb prints reaches its output, whatever the encoding; and where the current directory is gone, it says so."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess
 import sys
-from pathlib import Path
 
 from tests.windows.session import run
 from votesync_cli.app import VERBS
@@ -14,7 +11,7 @@ from votesync_cli.app import VERBS
 TEXT = "smile 😀, café ✓, 日本"
 
 
-def test_json_keeps_what_the_encoding_of_the_output_lacks(tmp_path: Path) -> None:
+def test_json_keeps_what_the_encoding_of_the_output_lacks(tmp_path):
     with contextlib.chdir(tmp_path):
         assert run(["generate", "--nodes", "1"])["code"] == 0
         (tmp_path / "shared_data" / "output.txt").write_text(f"{TEXT}\n", encoding="utf-8")
@@ -23,7 +20,7 @@ def test_json_keeps_what_the_encoding_of_the_output_lacks(tmp_path: Path) -> Non
     assert json.loads(str(said["out"])) == {"line": 1, "text": TEXT}
 
 
-def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path: Path) -> None:
+def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path):
     gone = tmp_path / "gone"
     gone.mkdir()
     with contextlib.chdir(gone):

@@ -1,15 +1,13 @@
 """`votesync up` upgrades clusters that released versions have started, while their clients write (docs/UPGRADES.md)."""
 
-import json
 import os
 import re
 import shutil
 import subprocess
-import sys
 
 import pytest
 
-from tests.cli import votesync
+from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
 from tests.waiting import LIMIT, until
 from votesync_cli.progress import told_to
@@ -18,19 +16,15 @@ long = pytest.mark.long
 pytestmark = pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)
 
 
-class Project:
+class Project(Workspace):
     """Three nodes and clients that keep sending, in a directory where several versions of votesync are used."""
 
-    def __init__(self, directory, engine, environment):
-        self.directory, self.engine, self.environment = directory, engine, environment
-
-    def cli(self, *words, code=0):
-        return votesync(self.directory, *words, "--engine", self.engine, code=code, **self.environment)
+    engine = None
 
     def up_with(self, source, *words, code=0):
         """`votesync up` of the version in the directory `source`; returns its stderr."""
-        command = [sys.executable, "-m", "votesync_cli", "up", "--engine", self.engine, "--timeout", str(LIMIT), *words]
-        environment = os.environ | self.environment | {"PYTHONPATH": str(source)}
+        command = self.command("up", "--engine", self.engine, "--timeout", str(LIMIT), *words)
+        environment = self.environment | {"PYTHONPATH": str(source)}
         done = subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stderr
         return done.stderr
@@ -38,9 +32,6 @@ class Project:
     def start_with(self, source, *words):
         self.up_with(source, "--nodes", "3", "--messages", "1000000", "--rate", "10", *words)
         self.await_writes()
-
-    def rows(self, verb):
-        return [json.loads(line) for line in self.cli(verb, "--json", code=None).stdout.splitlines()]
 
     def pids(self):
         return {row["service"]: row["pid"] for row in self.rows("ps") if row["role"] == "node"}
@@ -86,8 +77,8 @@ def project(request, tmp_path):
     environment = {"COMPOSE_PROJECT_NAME": f"vst{os.getpid()}-upgrade"}
     if request.param == "docker":
         environment["VOTESYNC_BASE_IMAGE"] = request.getfixturevalue("base_image")
-    project = Project(tmp_path / "lab", request.param, environment)
-    project.directory.mkdir()
+    project = Project(tmp_path / "lab", **environment)
+    project.engine = request.param
     yield project
     project.cli("down", "--no-keep")
 
@@ -97,7 +88,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, optio
     previous = code_of("549f58a", tmp_path / "previous")
     project.start_with(previous, *options.split())
     project.upgrade()
-    assert "Everything is up to date" in project.cli("up").stdout
+    assert "Everything is up to date" in project.cli("up", "--engine", project.engine).stdout
     assert project.up_with(previous).count("Recreating cluster_sync") == 3
     project.await_writes()
     project.verify()
@@ -120,7 +111,7 @@ def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project, 
     project.upgrade()
     project.cli("down")
     assert "state is damaged" in project.up_with(first, code=1)
-    project.cli("up")
+    project.cli("up", "--engine", project.engine)
     project.await_writes()
     project.verify()
 
@@ -137,6 +128,6 @@ def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(pro
     error = project.up_with(future, "--timeout", "30", code=124)
     assert re.search(r"has not rejoined the cluster: .* of the peer protocol, but this node version 99", error)
     project.await_writes()
-    project.cli("up")
+    project.cli("up", "--engine", project.engine)
     assert len(before.items() & project.pids().items()) == 2
     project.verify()

@@ -1,10 +1,7 @@
 """Three hosts in one swarm, each with a Docker Engine of its own."""
 
-from __future__ import annotations
-
 import os
 import shutil
-from collections.abc import Iterator
 
 import pytest
 
@@ -13,7 +10,7 @@ from tests.hosts.machines import Machines
 
 
 @pytest.fixture(scope="session")
-def three(base_image) -> Iterator[Machines]:
+def three(base_image):
     """Three hosts, all managers, with the base image."""
     for program in ("dockerd", "docker", "ip", "nsenter"):
         if shutil.which(program) is None:

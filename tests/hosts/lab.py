@@ -1,62 +1,57 @@
 """A project on several hosts, as a test watches it."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time
-from pathlib import Path
-from typing import Any
 
-from tests.hosts.machines import Machines
 from tests.waiting import until
 
 
 class Lab:
     """A project with a name of its own; `manager` is the host whose engine the operator talks to."""
 
-    def __init__(self, machines: Machines, directory: Path) -> None:
+    def __init__(self, machines, directory):
         self.machines = machines
         self.directory = directory / f"lab{secrets.token_hex(3)}"
         self.manager = 1
         self.directory.mkdir()
 
-    def votesync(self, *words: str, code: int | None = 0) -> str:
+    def votesync(self, *words, code=0):
         """What a verb prints. The machine may be busy, so those that change nodes get all the time they want."""
         words = (*words, "--timeout", "600") if words[0] in {"up", "replace"} else words
         return self.machines.votesync(self.directory, *words, manager=self.manager, code=code).stdout
 
-    def up(self) -> None:
+    def up(self):
         """Start a node on each host, and clients that go on for as long as any test lasts."""
         self.votesync("up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5")
 
-    def rows(self, *words: str) -> list[dict[str, Any]]:
+    def rows(self, *words):
         """What a verb answers with --json."""
         return [json.loads(line) for line in self.votesync(*words, "--json", code=None).splitlines()]
 
-    def nodes(self) -> dict[int, dict[str, Any]]:
+    def nodes(self):
         """The nodes, as `ps` finds them."""
         return {row["id"]: row for row in self.rows("ps") if row["role"] == "node"}
 
-    def grows(self, what: str, least: int = 1) -> None:
+    def grows(self, what, least=1):
         """Wait until the file has grown by that many bytes, as its furthest node knows it."""
 
-        def written() -> int:
+        def written():
             return max((row.get("written") or 0 for row in self.rows("status")), default=0)
 
         before = written()
         until(lambda: written() >= before + least, f"the file grows {what}")
         print(f"{time.strftime('%T')} the file has grown {what}")
 
-    def is_healthy(self, node: int) -> bool:
+    def is_healthy(self, node):
         """Whether a node can get messages decided."""
         return self.nodes().get(node, {}).get("health") == "healthy"
 
-    def is_whole(self) -> bool:
+    def is_whole(self):
         """Whether every service answers, and every node can get messages decided."""
         return all(not row["problem"] and row["health"] in {"", "healthy"} for row in self.rows("ps"))
 
-    def finish(self, *, lost_votes: bool = False) -> None:
+    def finish(self, *, lost_votes=False):
         """Stop the clients, verify the file with all evidence, and remove the cluster.
 
         `lost_votes`: a host was lost for good, with the last lines of its node's vote log.

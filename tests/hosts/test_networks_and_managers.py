@@ -1,17 +1,13 @@
 """What happens to a cluster on three hosts in longer and odder faults: one-way cuts, long cuts, managers without a majority."""
 
-from __future__ import annotations
-
 import shutil
 import time
-from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path
 
 import pytest
 
 from tests.hosts.lab import Lab
-from tests.hosts.machines import Machines
 from tests.waiting import until
 
 pytestmark = [pytest.mark.xdist_group("hosts"), pytest.mark.long]
@@ -21,14 +17,14 @@ ENOUGH = 5_000  # bytes, the messages of some seconds: more than was on its way 
 
 
 @pytest.fixture
-def lab(three: Machines, tmp_path: Path) -> Iterator[Lab]:
+def lab(three, tmp_path):
     made = Lab(three, tmp_path)
     made.up()
     yield made
     made.votesync("down", code=None)
 
 
-def test_it_writes_while_any_two_hosts_cannot_talk(three: Machines, lab: Lab) -> None:
+def test_it_writes_while_any_two_hosts_cannot_talk(three, lab):
     before = lab.nodes()
     for one, other in permutations(HOSTS, 2):
         deaf = "PREROUTING", "--source", f"10.77.0.{other}", "--jump", "DROP"
@@ -47,7 +43,7 @@ def test_it_writes_while_any_two_hosts_cannot_talk(three: Machines, lab: Lab) ->
     lab.finish()
 
 
-def test_a_cut_of_forty_seconds_restarts_no_node(three: Machines, lab: Lab) -> None:
+def test_a_cut_of_forty_seconds_restarts_no_node(three, lab):
     before = lab.nodes()[2]["container"]
     three.run("cut", 3)
     healed = time.monotonic() + 40  # the swarm's own patience is 15 s; this is its clock, not a condition
@@ -59,7 +55,7 @@ def test_a_cut_of_forty_seconds_restarts_no_node(three: Machines, lab: Lab) -> N
     lab.finish()
 
 
-def test_the_nodes_can_be_watched_while_the_managers_have_no_majority(three: Machines, lab: Lab) -> None:
+def test_the_nodes_can_be_watched_while_the_managers_have_no_majority(three, lab):
     lab.manager = 3
     lab.grows("on three hosts")
     for host in (1, 2):
@@ -72,7 +68,7 @@ def test_the_nodes_can_be_watched_while_the_managers_have_no_majority(three: Mac
     lab.finish()
 
 
-def test_members_come_and_go_while_clients_write(three: Machines, lab: Lab) -> None:
+def test_members_come_and_go_while_clients_write(three, lab):
     before = lab.nodes()
     plan = {row["service"]: row["reason"] for row in lab.rows("up", "--nodes", "4", "--dry-run")}
     assert plan["cluster_sync_4"] == f"not created yet; hosts-{three.name}-1 has the fewest nodes"
@@ -88,7 +84,7 @@ def test_members_come_and_go_while_clients_write(three: Machines, lab: Lab) -> N
     lab.finish()
 
 
-def test_a_manager_is_lost_for_good(three: Machines, lab: Lab) -> None:
+def test_a_manager_is_lost_for_good(three, lab):
     lab.grows("on three hosts")
     three.run("crash", 1)
     lab.manager = 2
@@ -99,7 +95,7 @@ def test_a_manager_is_lost_for_good(three: Machines, lab: Lab) -> None:
     lab.finish(lost_votes=True)
 
 
-def test_what_is_left_of_a_lost_majority_can_be_saved(three: Machines, lab: Lab) -> None:
+def test_what_is_left_of_a_lost_majority_can_be_saved(three, lab):
     lab.grows("on three hosts")
     for host in (1, 2):
         three.run("crash", host)
@@ -120,7 +116,7 @@ def test_what_is_left_of_a_lost_majority_can_be_saved(three: Machines, lab: Lab)
     three.join_to(3, (1, 2))
 
 
-def test_a_node_whose_volume_is_lost_does_not_vote_again(three: Machines, lab: Lab) -> None:
+def test_a_node_whose_volume_is_lost_does_not_vote_again(three, lab):
     lab.grows("on three hosts")
     three.run("crash", 2)
     volumes = Path(f"/var/lib/hosts-{three.name}/2/data/volumes")
@@ -136,10 +132,10 @@ def test_a_node_whose_volume_is_lost_does_not_vote_again(three: Machines, lab: L
     lab.finish(lost_votes=True)
 
 
-def test_doctor_names_a_port_that_is_closed(three: Machines, tmp_path: Path) -> None:
+def test_doctor_names_a_port_that_is_closed(three, tmp_path):
     lab = Lab(three, tmp_path)
 
-    def hosts() -> dict[str, str]:
+    def hosts():
         return {row["name"]: row["found"] for row in lab.rows("doctor", "--engine", "swarm") if row["name"].startswith("host ")}
 
     assert len(hosts()) == 3

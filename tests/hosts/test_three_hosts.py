@@ -1,17 +1,12 @@
 """One cluster on three hosts: it loses the network of one host and then another host for good, and its file is right."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.hosts.lab import Lab
-from tests.hosts.machines import Machines
 from tests.released.versions import code_of
 from tests.waiting import until
 from votesync_cli.progress import told_to
@@ -20,14 +15,14 @@ pytestmark = pytest.mark.xdist_group("hosts")  # one set of hosts for all of the
 
 
 @pytest.fixture
-def one_manager(three: Machines) -> Iterator[Machines]:
+def one_manager(three):
     """The three hosts with a single manager, which is never away, so that nobody waits for elections of managers."""
     three.demote((2, 3))
     yield three
     three.docker(1, "node", "promote", *(f"hosts-{three.name}-{host}" for host in (2, 3)))
 
 
-def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager: Machines, tmp_path: Path) -> None:
+def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager, tmp_path):
     three = one_manager
     lab = Lab(three, tmp_path)
     lab.up()

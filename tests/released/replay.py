@@ -3,14 +3,12 @@
 Each directory beside this file is named after a commit, whose version wrote what is in it. It is never made anew.
 """
 
-from __future__ import annotations
-
 import json
 import tarfile
 from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import typer
 
@@ -30,28 +28,28 @@ class Case(NamedTuple):
     fields: Iterable[str] | None
 
     @property
-    def text(self) -> str:
+    def text(self):
         return f"{self.release}: votesync {' '.join(self.words)}"
 
 
-def cases(release: str) -> list[Case]:
+def cases(release):
     """All its commands, in the order in which it was given them."""
     rows = json.loads((HERE / release / "cli-cases.json").read_text(encoding="utf-8"))
     return [Case(release, row.get("in", "lab"), row["args"], row["exit"], row.get("fields")) for row in rows]
 
 
-def unpack(name: str, target: Path) -> Path:
+def unpack(name, target):
     """A stored project such as `549f58a/copies`, in a directory of its own."""
     with tarfile.open(HERE / f"{name}.tar.gz") as tar:
         tar.extractall(target, filter="tar")
     return target / name.rpartition("/")[2]
 
 
-def fields(rows: Iterable[Any]) -> dict[str, list[str]]:
+def fields(rows):
     """The paths in JSON values and their types: `.nodes[].id`. Those in a vote-log event begin with its name."""
-    found: dict[str, set[str]] = {}
+    found = {}
 
-    def walk(value: Any, path: str) -> None:
+    def walk(value, path):
         found.setdefault(path, set()).add("num" if type(value) in (int, float) else type(value).__name__)
         if isinstance(value, dict):
             for key, inner in value.items():
@@ -66,7 +64,7 @@ def fields(rows: Iterable[Any]) -> dict[str, list[str]]:
 
 
 @cache
-def verb(*names: str) -> Any:
+def verb(*names):
     """Click's command for `votesync`, a verb, or a verb's own verb, with the context in which it is called."""
     command = typer.main.get_command(app) if not names else load_verb(names[0]) if len(names) == 1 else _inner(*names)
     parent = verb(*names[:-1])[1] if names else None
@@ -74,16 +72,16 @@ def verb(*names: str) -> Any:
     return command, command.context_class(command, **settings)
 
 
-def _inner(*names: str) -> Any:
+def _inner(*names):
     return verb(*names[:-1])[0].commands[names[-1]]
 
 
-def parse(words: Sequence[str]) -> None:
+def parse(words):
     """Read a command line as `votesync` does, without running it.
 
     Raises: click's UsageError where a word is refused.
     """
-    names: list[str] = []
+    names = []
     rest = list(words)
     while True:
         command, parent = verb(*names)

@@ -1,9 +1,6 @@
 """People who go back to an older version for a while: what today's version writes under an old number has the old bytes."""
 
-from __future__ import annotations
-
 import struct
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,15 +20,15 @@ from tests.released.replay import unpack
 class Stored:
     """A file in memory, as the journal's reader wants it."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data):
         self.data = data
 
-    def pread(self, _: int, length: int, offset: int) -> bytes:
+    def pread(self, _, length, offset):
         return self.data[offset : offset + length]
 
 
 @pytest.mark.parametrize("name", ["1274c96/killed", "1274c96/turns", "549f58a/copies"])
-def test_a_journal_and_its_file_are_written_as_the_release_did(name: str, tmp_path: Path) -> None:
+def test_a_journal_and_its_file_are_written_as_the_release_did(name, tmp_path):
     project = unpack(name, tmp_path)
     written = max((path.read_bytes() for path in project.glob("shared_data/**/output.txt")), key=len)
     for path in project.glob(".votesync/data/*/journal/*.log"):

@@ -1,7 +1,5 @@
 """Programs that were written for a released version: each command line, option and JSON field that they use still works."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -11,7 +9,7 @@ from tests.released.replay import HERE, RELEASES, cases, parse, verb
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_every_command_line_is_accepted(release: str) -> None:
+def test_every_command_line_is_accepted(release):
     refused = []
     for case in cases(release):
         if case.exit_code != 2 and not {"--version", "--help", "-h"} & {*case.words}:
@@ -23,7 +21,7 @@ def test_every_command_line_is_accepted(release: str) -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_every_option_is_there(release: str) -> None:
+def test_every_option_is_there(release):
     gone = []
     for name, options in json.loads((HERE / release / "cli-options.json").read_text(encoding="utf-8")).items():
         known = _options([] if name == "/" else name.split())
@@ -32,7 +30,7 @@ def test_every_option_is_there(release: str) -> None:
     assert not gone, "options of released versions are gone:\n" + "\n".join(gone)
 
 
-def _options(names: list[str]) -> set[str]:
+def _options(names):
     """The options of a verb, and those of its own verbs, which may stand before their names."""
     command, context = verb(*names)
     commands = [command, *(getattr(command, "commands", {}).values() if names else ())]

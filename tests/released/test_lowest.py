@@ -1,12 +1,9 @@
 """People who have older packages: votesync works with the lowest versions that pyproject.toml allows."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
 import tomllib
-from pathlib import Path
 
 import pytest
 
@@ -16,7 +13,7 @@ ROOT = HERE.parent.parent
 
 
 @pytest.mark.long
-def test_the_lowest_versions_of_all_dependencies(tmp_path: Path) -> None:
+def test_the_lowest_versions_of_all_dependencies(tmp_path):
     """The command line, `top` and a real cluster, in an environment of their own."""
     needed = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["dependencies"]
     lowest = [re.sub(r">=([\d.]+).*", r"==\1", requirement) for requirement in needed]

@@ -1,9 +1,6 @@
 """People who share a run with somebody whose votesync is newer are told so; nothing is called damaged."""
 
-from __future__ import annotations
-
 import re
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +15,7 @@ NEWER = {
 
 
 @pytest.mark.parametrize("file", NEWER)
-def test_what_a_newer_version_wrote_is_not_called_damaged(file: str, tmp_path: Path) -> None:
+def test_what_a_newer_version_wrote_is_not_called_damaged(file, tmp_path):
     project = unpack("1274c96/turns", tmp_path)
     (path,) = project.glob(f".votesync/runs/2*/{file}")
     old, new = NEWER[file]

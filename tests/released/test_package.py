@@ -1,13 +1,10 @@
 """People who install votesync: the packages are whole, newer than the ones before, and name the commit they were built from."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 import tarfile
 import zipfile
-from pathlib import Path
 
 import pytest
 
@@ -17,12 +14,12 @@ from tests.released.replay import HERE
 ROOT = HERE.parent.parent
 
 
-def run(*words: str | Path, directory: Path) -> str:
+def run(*words, directory):
     environment = {name: value for name, value in os.environ.items() if name not in {"PYTHONPATH", "GIT_DIR"}}
     return subprocess.run(words, cwd=directory, env=environment, capture_output=True, text=True, check=True).stdout.strip()
 
 
-def test_the_version_names_the_commit(tmp_path: Path) -> None:
+def test_the_version_names_the_commit(tmp_path):
     told = votesync(tmp_path, "--version").stdout.split()
     assert told[0] == "votesync"
     assert tuple(map(int, told[1].split("."))) > (0, 1, 0), (
@@ -33,7 +30,7 @@ def test_the_version_names_the_commit(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no checkout")
-def test_packages_are_whole_and_know_their_commit(tmp_path: Path) -> None:
+def test_packages_are_whole_and_know_their_commit(tmp_path):
     checkout, unpacked, target = tmp_path / "checkout", tmp_path / "unpacked", tmp_path / "target"
     run("git", "clone", "-q", "--shared", ROOT, checkout, directory=tmp_path)
     run(sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", tmp_path, directory=checkout)

@@ -1,12 +1,8 @@
 """People who stored something with a released version: today's version reads all of it, and their nodes go on with it."""
 
-from __future__ import annotations
-
 import json
 import socket
 import tarfile
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -19,7 +15,7 @@ REMOVED = ["1274c96/turns", "549f58a/members"]  # with `down`
 
 
 @pytest.mark.parametrize("name", RUNS)
-def test_a_recorded_run_is_verified_explained_drawn_and_reported(name: str, tmp_path: Path) -> None:
+def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path):
     is_archive = name.endswith("run")
     directory, run = (tmp_path, str(HERE / f"{name}.tar.gz")) if is_archive else (unpack(name, tmp_path), "latest")
     today = _rules(votesync(directory, "verify", "--run", run, "--json").stdout.splitlines())
@@ -32,7 +28,7 @@ def test_a_recorded_run_is_verified_explained_drawn_and_reported(name: str, tmp_
 
 
 @pytest.mark.parametrize("name", [*KILLED, *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)])
-def test_a_stored_project_goes_on(name: str, tmp_path: Path) -> None:
+def test_a_stored_project_goes_on(name, tmp_path):
     directory = unpack(name, tmp_path)
     before = _file(directory)
     try:
@@ -49,7 +45,7 @@ def test_a_stored_project_goes_on(name: str, tmp_path: Path) -> None:
         votesync(directory, "down", "--no-keep", code=None)
 
 
-def _verdict(name: str) -> dict[str, str]:
+def _verdict(name):
     """What the release itself said about each rule."""
     with tarfile.open(HERE / f"{name}.tar.gz") as tar:
         *_, newest = sorted(member for member in tar.getnames() if member.endswith("/verdict.json"))
@@ -58,16 +54,16 @@ def _verdict(name: str) -> dict[str, str]:
         return _rules(map(json.dumps, json.load(stored).get("verify", ())))
 
 
-def _rules(lines: Any) -> dict[str, str]:
+def _rules(lines):
     return {row["rule"]: row["status"] for row in map(json.loads, lines) if "rule" in row}
 
 
-def _file(directory: Path) -> bytes:
+def _file(directory):
     """The shared file, or the longest copy."""
     return max((path.read_bytes() for path in directory.glob("shared_data/**/output.txt")), key=len)
 
 
-def _converse(directory: Path, release: str) -> None:
+def _converse(directory, release):
     """Say to a node what clients said to the release, line by line."""
     rows = map(json.loads, votesync(directory, "ps", "--json").stdout.splitlines())
     host, port = next(row["client_address"] for row in rows if row["role"] == "node").rsplit(":", 1)
@@ -84,6 +80,6 @@ def _converse(directory: Path, release: str) -> None:
                 assert not told, f"{release} answered {request} with {told}, today's version with {today}"
 
 
-def _differs(name: str, then: Any, today: Any) -> bool:
+def _differs(name, then, today):
     """Whether a program would notice: places in the file and the state of a cluster differ each time."""
     return name in {"ok", "code", "retry", "session", "seq", "first", "expected", "duplicate"} and then not in (None, today)

@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = ("node_runtime", "votesync_cli", "templates")
 
 
-def code_of(version: str, place: Path) -> Path:
+def code_of(version, place):
     """The code as it was released; skips the test where the history is missing."""
     packed = subprocess.run(["git", "archive", version, *PRODUCT], cwd=ROOT, capture_output=True, check=False)
     if packed.returncode:

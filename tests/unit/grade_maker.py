@@ -1,9 +1,6 @@
 """Made-up runs of a scenario, with the real report of `verify` on a file."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from pathlib import Path
 
 from verify_maker import write_history
 
@@ -15,23 +12,23 @@ from votesync_cli.verify.history import read_histories
 SECOND = 1_000_000
 
 
-def sent(session: str, seq: int, at: float, answered: float | None = None, node: int = 0) -> TrialMessage:
+def sent(session, seq, at, answered=None, node=0):
     """A message whose text is its number, sent and answered so many seconds after the start."""
     ended = None if answered is None else int(answered * SECOND)
     return TrialMessage(session, seq, 1000 + seq, str(seq), ((int(at * SECOND), node),), ended, None if ended is None else node)
 
 
-def again(message: TrialMessage, at: float, node: int) -> TrialMessage:
+def again(message, at, node):
     """The same message, sent once more."""
     return replace(message, sent=(*message.sent, (int(at * SECOND), node)))
 
 
-def block(message: TrialMessage, node: int = 0) -> bytes:
+def block(message, node=0):
     """A round with only this message."""
     return native_block(node, message.session, message.time, message.text) + SEPARATOR
 
 
-def trial(directory: Path, data: bytes, *messages: TrialMessage) -> Trial:
+def trial(directory, data, *messages):
     """The run of a scenario that left this file."""
     output = directory / "output.txt"
     output.write_bytes(data)
@@ -40,8 +37,8 @@ def trial(directory: Path, data: bytes, *messages: TrialMessage) -> Trial:
     return Trial("one-client", 1, messages, report=report, blocks=blocks_of(output), looks=2)
 
 
-def _history(session: str, messages: tuple[TrialMessage, ...]) -> list[dict[str, object]]:
-    lines: list[dict[str, object]] = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0}]
+def _history(session, messages):
+    lines = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0}]
     for one in messages:
         if one.session == session:
             about = {"session": session, "seq": one.seq}

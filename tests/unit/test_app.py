@@ -1,7 +1,5 @@
 """The entry point: commands in the docs exist, and exceptions become exit codes."""
 
-from __future__ import annotations
-
 import errno
 import re
 import shlex
@@ -13,14 +11,13 @@ from typer.testing import CliRunner
 from votesync_cli.app import VERBS, app, load_verb, suggest_verb
 from votesync_cli.common import Common
 from votesync_cli.errors import TimedOut, UsageError
-from votesync_cli.result import Said
 from votesync_cli.verbs import Verbs
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_every_verb_has_help_with_examples(verb: str) -> None:
+def test_every_verb_has_help_with_examples(verb):
     said = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
     assert said.startswith(f"Usage: votesync {verb} [OPTIONS]")
     examples = said.partition("Examples:\n")[2].partition("\n\n")[0].splitlines()
@@ -29,21 +26,21 @@ def test_every_verb_has_help_with_examples(verb: str) -> None:
     assert max(map(len, said.splitlines())) <= 80
 
 
-def commands_in(text: str) -> list[list[str]]:
+def commands_in(text):
     """The words of every `votesync …` that begins a line, up to a comment, a description or the next command."""
     lines = re.findall(r"(?m)^ *(?:[$>] )?votesync (.*)$", text)
     return [shlex.split(re.split(r" {2,}|\t| [|&;<>#]", line)[0].replace("\\", "")) for line in lines]
 
 
 @pytest.mark.parametrize("page", [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))], ids=lambda page: page.name)
-def test_the_commands_in_the_docs_exist_with_their_options(page: Path) -> None:
+def test_the_commands_in_the_docs_exist_with_their_options(page):
     blocks = re.findall(r"(?s)```.*?\n(.*?)```", page.read_text("utf-8"))
     for words in commands_in("".join(blocks)):
         done = CliRunner().invoke(app, [*words, "--help"])
         assert done.exit_code == 0, f"votesync {shlex.join(words)}: {done.output}"
 
 
-def test_the_page_of_commands_has_each_one_with_an_example() -> None:
+def test_the_page_of_commands_has_each_one_with_an_example():
     page = (ROOT / "docs" / "COMMANDS.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
     parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_verb(group).commands}
@@ -55,24 +52,24 @@ def test_the_page_of_commands_has_each_one_with_an_example() -> None:
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_the_examples_in_the_help_exist_with_their_options(verb: str) -> None:
+def test_the_examples_in_the_help_exist_with_their_options(verb):
     said = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
     for words in commands_in(said.partition("Examples:")[2].partition("\n\n")[0]):
         place = words.index("--") if "--" in words else len(words)
         assert CliRunner().invoke(app, [*words[:place], "--help", *words[place:]]).exit_code == 0, words
 
 
-def code_of(error: BaseException, context: BaseException | None = None) -> int:
+def code_of(error, context=None):
     """The exit code of a verb that raises this."""
     app = Verbs(context_settings={"obj": Common()})
     error.__context__ = context
 
     @app.verb()
-    def fail(common: Common) -> Said:
+    def fail(common):
         raise error
 
     @app.verb()
-    def another(common: Common) -> None: ...
+    def another(common): ...
 
     return CliRunner().invoke(app, ["fail"]).exit_code
 
@@ -87,11 +84,11 @@ def code_of(error: BaseException, context: BaseException | None = None) -> int:
     ],
     ids=["usage", "time", "Ctrl-C", "full"],
 )
-def test_an_error_becomes_its_exit_code(error: BaseException, code: int) -> None:
+def test_an_error_becomes_its_exit_code(error, code):
     assert code_of(error) == code
 
 
-def test_a_second_ctrl_c_is_not_reported_as_a_crash() -> None:
+def test_a_second_ctrl_c_is_not_reported_as_a_crash():
     """`Condition.wait` raises this when Ctrl-C comes twice: its lock is no longer held when it should be released."""
     assert code_of(RuntimeError("release unlocked lock"), KeyboardInterrupt()) == 130
 
@@ -111,5 +108,5 @@ def test_a_second_ctrl_c_is_not_reported_as_a_crash() -> None:
         ("frobnicate", ""),
     ],
 )
-def test_a_mistyped_verb_suggests_the_right_one(word: str, verb: str) -> None:
+def test_a_mistyped_verb_suggests_the_right_one(word, verb):
     assert suggest_verb(word) == verb

@@ -3,8 +3,6 @@
 COMPOSE=/path/to/docker-compose compares the table with the real one, as `docker compose config` answers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -16,7 +14,6 @@ import pytest
 
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.compose_file import load
-from votesync_cli.project.services import Service
 from votesync_cli.project.sources import find
 
 NODE = """
@@ -31,13 +28,13 @@ OVER = "services:\n  a:\n"
 Files = dict[str, str]
 
 
-def told(text: str, *, env: str = "", **variables: str) -> tuple[Files, dict[str, str]]:
+def told(text, *, env="", **variables):
     """A node with one more variable, T."""
     files = {"compose.yml": NODE.replace('"0=a:6000"}', f'"0=a:6000", T: {text}}}')}
     return files | ({".env": env} if env else {}), variables
 
 
-def over(lines: str, *, base: str = "", name: str = "compose.override.yml") -> tuple[Files, dict[str, str]]:
+def over(lines, *, base="", name="compose.override.yml"):
     """A node, with more lines of its own, and a file over it."""
     return {"compose.yml": NODE + base, name: OVER + lines}, {}
 
@@ -123,7 +120,7 @@ CASES: dict[str, tuple[tuple[Files, dict[str, str]], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_file_means_what_compose_makes_of_it(tmp_path: Path, name: str) -> None:
+def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
     (files, variables), expected = CASES[name]
     for file, text in files.items():
         (tmp_path / file).write_text(text, "utf-8")
@@ -137,14 +134,14 @@ def test_a_file_means_what_compose_makes_of_it(tmp_path: Path, name: str) -> Non
     assert expected.items() <= read(tmp_path, environment).items()
 
 
-def read(directory: Path, environment: dict[str, str]) -> dict[str, Any]:
+def read(directory, environment):
     """What votesync reads."""
     with contextlib.chdir(directory):
         (service,) = load(find(None, environment)).services
     return shown(service, directory)
 
 
-def shown(service: Service, directory: Path) -> dict[str, Any]:
+def shown(service, directory):
     """A service in the words of the table."""
     return {
         **service.environment,
@@ -159,7 +156,7 @@ def shown(service: Service, directory: Path) -> dict[str, Any]:
     }
 
 
-def compose_says(directory: Path, environment: dict[str, str], is_valid: bool) -> dict[str, Any]:
+def compose_says(directory, environment, is_valid):
     """What docker compose reads."""
     command = [os.environ["COMPOSE"], "config", "--format", "json"]
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
@@ -181,7 +178,7 @@ def compose_says(directory: Path, environment: dict[str, str], is_valid: bool) -
     }
 
 
-def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tmp_path: Path) -> None:
+def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tmp_path):
     real, link = tmp_path / "real", tmp_path / "Link"
     real.mkdir()
     link.symlink_to(real)
@@ -198,7 +195,7 @@ def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tm
 
 
 @pytest.mark.parametrize("line", ["    extends: {service: b}\n", "include: [other.yml]\n"])
-def test_what_votesync_does_not_read_is_refused_by_name(tmp_path: Path, line: str) -> None:
+def test_what_votesync_does_not_read_is_refused_by_name(tmp_path, line):
     (tmp_path / "compose.yml").write_text(NODE + line, "utf-8")
     with pytest.raises(VotesyncError, match=line.strip().partition(":")[0]) as caught:
         read(tmp_path, {"PWD": str(tmp_path)})
@@ -223,7 +220,7 @@ networks: {default: {name: flat_default}}
 """
 
 
-def test_what_compose_writes_with_all_in_one_file_is_read_without_a_note(tmp_path: Path) -> None:
+def test_what_compose_writes_with_all_in_one_file_is_read_without_a_note(tmp_path):
     (tmp_path / "compose.yml").write_text(FLAT, "utf-8")
     project = load(find(tmp_path / "compose.yml", {}))
     assert (project.name, project.notes) == ("flat", ())

@@ -1,7 +1,5 @@
 """`votesync compare`: who takes part, and the page. Its table is among the snapshots."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 
@@ -13,7 +11,7 @@ from votesync_cli.lab.compare.results import Comparison, Contender, ContenderRes
 ROOT = Path(__file__).parents[2]
 
 
-def test_a_python_file_stands_for_its_command_and_tells_its_theory() -> None:
+def test_a_python_file_stands_for_its_command_and_tells_its_theory():
     program = str(ROOT / "examples" / "nodes" / "ricart_agrawala.py")
     quoted = shlex.quote(program)
     own, plain, run, other = contenders([program, f"python3 -u {quoted} --fast", "./a.out"])
@@ -23,19 +21,19 @@ def test_a_python_file_stands_for_its_command_and_tells_its_theory() -> None:
     assert other == Contender("a", "./a.out", "")
 
 
-def test_every_example_says_what_an_entry_costs() -> None:
+def test_every_example_says_what_an_entry_costs():
     programs = sorted((ROOT / "examples" / "nodes").glob("*.py"))
     found = contenders([str(program) for program in programs])
     assert len(found) == 6
     assert all(0 < len(one.theory) < 12 for one in found)
 
 
-def page(result: Comparison) -> str:
+def page(result):
     template, style = (ROOT.joinpath("templates", name).read_text("utf-8") for name in ("compare.html.j2", "report.css"))
     return html(result, template, style)
 
 
-def test_the_page_has_the_table_and_two_plots() -> None:
+def test_the_page_has_the_table_and_two_plots():
     shown = page(comparison())
     assert shown.count("<figure") == 2
     assert "votesync: 4.3</title>" in shown
@@ -43,7 +41,7 @@ def test_the_page_has_the_table_and_two_plots() -> None:
     assert "naive: message 3 of client c1 was answered, but the file does not have it." in shown
 
 
-def test_a_node_that_serves_nobody_has_empty_cells() -> None:
+def test_a_node_that_serves_nobody_has_empty_cells():
     stuck = Comparison(5, 100, (ContenderResult(Contender("<stuck>", "./stuck"), Cost(0), ()),))
     assert {cell for _, cell in stuck.table.rows} == {"", "0 of 0"}
     assert "<figure" not in page(stuck)

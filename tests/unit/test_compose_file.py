@@ -1,7 +1,5 @@
 """The compose file: it can be read back, edits take effect, and errors are reported with their line."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any
@@ -12,23 +10,23 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from votesync_cli.errors import ComposeFileError, UsageError
-from votesync_cli.project.compose_file import ComposeProject, authorship, parse, render
+from votesync_cli.project.compose_file import authorship, parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 FILE = Path("/somewhere/compose.yml")
 THREE = render(ClusterSpec(cluster="demo", nodes=3))
 
 
-def read(text: str, environment: dict[str, str] | None = None) -> ComposeProject:
+def read(text, environment=None):
     return parse(text, FILE, "demo", environment or {})
 
 
-def edited(old: str, new: str, count: int = 1, text: str = THREE) -> str:
+def edited(old, new, count=1, text=THREE):
     assert text.count(old) >= 1, old
     return text.replace(old, new, count)
 
 
-def refused(text: str, environment: dict[str, str] | None = None) -> tuple[int, str]:
+def refused(text, environment=None):
     with pytest.raises(ComposeFileError) as caught:
         read(text, environment)
     assert caught.value.message.startswith(f"compose.yml:{caught.value.line}: ")
@@ -37,7 +35,7 @@ def refused(text: str, environment: dict[str, str] | None = None) -> tuple[int, 
     return caught.value.line, caught.value.message
 
 
-def line_of(text: str, part: str) -> int:
+def line_of(text, part):
     return next(number for number, line in enumerate(text.splitlines(), 1) if part in line)
 
 
@@ -51,11 +49,9 @@ def line_of(text: str, part: str) -> int:
     publish=st.none() | st.integers(1, 60_000),
     faults=st.none() | st.booleans(),
 )
-def test_a_generated_file_can_be_read_back(
-    nodes: int, clients: int | None, messages: int, rate: float, writer: str, publish: int | None, faults: bool
-) -> None:
+def test_a_generated_file_can_be_read_back(nodes, clients, messages, rate, writer, publish, faults):
     shape = {"nodes": nodes, "clients": clients, "messages": messages, "rate": rate, "publish": publish, "faults": faults}
-    spec = ClusterSpec(cluster="demo", writer=writer, uid=7, gid=8, **shape)  # type: ignore[arg-type]  # each has its field's type
+    spec = ClusterSpec(cluster="demo", writer=writer, uid=7, gid=8, **shape)
     text = render(spec)
     project = read(text)
     assert project.settings == spec.settings()
@@ -74,7 +70,7 @@ def test_a_generated_file_can_be_read_back(
 @pytest.mark.parametrize(
     ("shape", "warned"), [({}, False), ({"listen": "0.0.0.0"}, False), ({"listen": "0.0.0.0", "insecure": True}, True)]
 )
-def test_a_cluster_that_strangers_can_use_has_a_warning(shape: dict[str, Any], warned: bool) -> None:
+def test_a_cluster_that_strangers_can_use_has_a_warning(shape, warned):
     project = read(render(ClusterSpec(cluster="c", nodes=2, **shape)))
     assert project.warning.startswith("INSECURE") is warned
     assert project.is_secured is (bool(shape) and not warned)
@@ -84,13 +80,13 @@ def test_a_cluster_that_strangers_can_use_has_a_warning(shape: dict[str, Any], w
             assert path is None or str(service.host_path(path)).startswith("/somewhere/.votesync/tls/")
 
 
-def test_the_file_has_nothing_that_an_old_compose_rejects() -> None:
+def test_the_file_has_nothing_that_an_old_compose_rejects():
     document = yaml.safe_load(THREE)
     assert set(document) == {"services"} | {key for key in document if key.startswith("x-")}
     assert "start_interval" not in THREE
 
 
-def test_services_are_hardened() -> None:
+def test_services_are_hardened():
     for service in read(THREE).services:
         assert service.read_only
         assert service.init
@@ -107,7 +103,7 @@ def test_services_are_hardened() -> None:
     assert (check.interval, check.timeout, check.start_period) == (5.0, 5.0, 60.0)
 
 
-def test_rule_47_directories_are_mounted_and_never_the_file() -> None:
+def test_rule_47_directories_are_mounted_and_never_the_file():
     project = read(THREE)
     assert project.shared_dir == Path("/somewhere/shared_data")
     assert project.nodes[1].data_dir == Path("/somewhere/.votesync/data/cluster_sync_2")
@@ -125,7 +121,7 @@ def test_rule_47_directories_are_mounted_and_never_the_file() -> None:
         ('MESSAGES: "50"', 'MESSAGES: "${HOW_MANY:-12}"', "MESSAGES", "12"),
     ],
 )
-def test_an_edit_takes_effect_and_recreates_the_service(old: str, new: str, name: str, value: str) -> None:
+def test_an_edit_takes_effect_and_recreates_the_service(old, new, name, value):
     before, after = read(THREE), read(edited(old, new))
     services = [service for service in after.services if name in service.environment]
     assert services
@@ -136,7 +132,7 @@ def test_an_edit_takes_effect_and_recreates_the_service(old: str, new: str, name
     assert all(service.config_hash == before.service(service.name).config_hash for service in others)
 
 
-def test_a_client_service_can_be_added() -> None:
+def test_a_client_service_can_be_added():
     more = """
   client_9:
     <<: *client
@@ -150,7 +146,7 @@ def test_a_client_service_can_be_added() -> None:
     assert project.find("client_9").environment["MESSAGES"] == "3"
 
 
-def test_an_environment_may_be_a_list_and_inherit_values() -> None:
+def test_an_environment_may_be_a_list_and_inherit_values():
     text = edited(
         '    environment:\n      <<: *client-environment\n      ID: "0"',
         "    environment: [ID=0, 'NODES=0=cluster_sync_1:5000', MESSAGES, RATE]",
@@ -163,7 +159,7 @@ def test_an_environment_may_be_a_list_and_inherit_values() -> None:
     ("port", "allowed"),
     [("127.0.0.1:7000:5000", True), ("[::1]:7000:5000", True), ("7000:5000", False), ("10.0.0.5:7000:5000", False)],
 )
-def test_faults_can_be_injected_unless_other_machines_reach_the_cluster(port: str, allowed: bool) -> None:
+def test_faults_can_be_injected_unless_other_machines_reach_the_cluster(port, allowed):
     text = edited('cluster_sync_1:/data"]', f'cluster_sync_1:/data"]\n    ports: ["{port}"]')
     project = read(text)
     assert {node.environment.get("FAULTS") for node in project.nodes} == {"1" if allowed else None}
@@ -174,13 +170,14 @@ def test_faults_can_be_injected_unless_other_machines_reach_the_cluster(port: st
 @pytest.mark.parametrize(
     ("doors", "allowed"),
     [
-        ({}, True), ({"listen": "0.0.0.0"}, True), ({"listen": "0.0.0.0", "insecure": True}, False),
-        ({"listen": "0.0.0.0", "insecure": True, "faults": True}, True), ({"faults": False}, False),
+        ({}, True),
+        ({"listen": "0.0.0.0"}, True),
+        ({"listen": "0.0.0.0", "insecure": True}, False),
+        ({"listen": "0.0.0.0", "insecure": True, "faults": True}, True),
+        ({"faults": False}, False),
     ],
-)  # fmt: skip
-def test_a_file_that_opens_the_cluster_to_strangers_allows_no_faults_unless_asked_to(
-    doors: dict[str, Any], allowed: bool
-) -> None:
+)
+def test_a_file_that_opens_the_cluster_to_strangers_allows_no_faults_unless_asked_to(doors, allowed):
     text = render(ClusterSpec(cluster="demo", nodes=3, **doors))
     assert ("FAULTS:" in text) is allowed  # plain docker compose runs what stands there
     assert {node.environment.get("FAULTS") for node in read(text).nodes} == {"1" if allowed else None}
@@ -193,13 +190,13 @@ RELEASED = {  # the beginnings of the hashes that its containers have
 
 
 @pytest.mark.parametrize("version", RELEASED)
-def test_no_container_is_recreated_because_votesync_is_newer(version: str) -> None:
+def test_no_container_is_recreated_because_votesync_is_newer(version):
     project = read((Path(__file__).parent / f"released/compose-{version}.yml").read_text("utf-8"))
     assert project.notes == ()
     assert [service.config_hash[:12] for service in project.services] == RELEASED[version].split()
 
 
-def test_an_edited_file_is_distinguished_from_a_generated_one() -> None:
+def test_an_edited_file_is_distinguished_from_a_generated_one():
     assert authorship(THREE) == "ours"
     assert authorship(THREE + "# mine\n") == "edited"
     assert authorship(THREE.split("\n", 1)[1]) == "foreign"
@@ -249,7 +246,7 @@ WRONG: list[tuple[str, str, str, str]] = [
 
 
 @pytest.mark.parametrize(("old", "new", "where", "says"), WRONG)
-def test_an_invalid_file_is_reported_with_its_line(old: str, new: str, where: str, says: str) -> None:
+def test_an_invalid_file_is_reported_with_its_line(old, new, where, says):
     text = edited(old, new)
     line, message = refused(text)
     assert says in message
@@ -271,25 +268,25 @@ def test_an_invalid_file_is_reported_with_its_line(old: str, new: str, where: st
         ("services:\n  a: &a\n    environment: *a\n", "contains itself"),
     ],
 )
-def test_other_files_are_rejected(text: str, says: str) -> None:
+def test_other_files_are_rejected(text, says):
     assert says in refused(text)[1]
 
 
-def test_a_missing_node_is_reported() -> None:
+def test_a_missing_node_is_reported():
     start = THREE.index("  cluster_sync_2:\n")
     end = THREE.index("  cluster_sync_3:\n", start)
     _, message = refused(THREE[:start] + THREE[end:])
     assert "PEERS names node 1, but no service has ID 1" in message
 
 
-def test_two_clients_cannot_share_a_session() -> None:
+def test_two_clients_cannot_share_a_session():
     text = edited('      ID: "1"\n    depends_on', '      ID: "1"\n      SESSION: "0"\n    depends_on')
     line, message = refused(text)
     assert "SESSION 0 is already used by client_1" in message
     assert line == line_of(text, 'SESSION: "0"')
 
 
-def test_a_required_variable_is_reported() -> None:
+def test_a_required_variable_is_reported():
     text = edited('MESSAGES: "50"', 'MESSAGES: "${HOW_MANY:?say how many}"')
     line, message = refused(text)
     assert "HOW_MANY is not set: say how many" in message
@@ -305,25 +302,25 @@ def test_a_required_variable_is_reported() -> None:
         (THREE + "networks: {other: {}}\n", "votesync ignores `networks`"),
     ],
 )
-def test_ignored_keys_and_variables_are_reported(text: str, note: str) -> None:
+def test_ignored_keys_and_variables_are_reported(text, note):
     assert any(note in said for said in read(text).notes)
 
 
 @pytest.mark.parametrize(
     ("text", "service"), [("1", "cluster_sync_2"), ("cluster_sync_3", "cluster_sync_3"), ("client_1", "client_1")]
 )
-def test_a_node_is_found_by_id_and_by_name(text: str, service: str) -> None:
+def test_a_node_is_found_by_id_and_by_name(text, service):
     assert read(THREE).find(text).name == service
 
 
 @pytest.mark.parametrize("text", ["3", "-1", "cluster_sync_4", "", "\u00b2"])
-def test_an_unknown_node_is_a_usage_error(text: str) -> None:
+def test_an_unknown_node_is_a_usage_error(text):
     with pytest.raises(UsageError) as caught:
         read(THREE).find(text)
     assert caught.value.hint
 
 
-def test_a_client_is_not_a_node() -> None:
+def test_a_client_is_not_a_node():
     assert read(THREE).find_node("2").name == "cluster_sync_3"
     with pytest.raises(UsageError, match="client_1 is a client"):
         read(THREE).find_node("client_1")
@@ -342,7 +339,7 @@ JUNK: Any = st.recursive(
     ),
     junk=JUNK,
 )
-def test_no_invalid_file_causes_a_traceback(key: str, junk: object) -> None:
+def test_no_invalid_file_causes_a_traceback(key, junk):
     document = yaml.safe_load(THREE)
     document["services"]["cluster_sync_1"][key] = junk
     with contextlib.suppress(ComposeFileError):  # the only way in which it may say no
@@ -350,8 +347,8 @@ def test_no_invalid_file_causes_a_traceback(key: str, junk: object) -> None:
 
 
 @pytest.mark.parametrize("node", [{"node": "python my_node.py --text 'a $b'"}, {"node_image": "mine:1"}])
-def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node: dict[str, str]) -> None:
-    project = read(render(ClusterSpec(cluster="demo", nodes=3, **node)))  # type: ignore[arg-type]  # all are texts
+def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
+    project = read(render(ClusterSpec(cluster="demo", nodes=3, **node)))
     assert project.notes == ()
     assert project.links is not None
     assert [service.role for service in project.services] == ["links", *["node"] * 3, *["client"] * 3]

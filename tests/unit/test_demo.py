@@ -1,7 +1,5 @@
 """The scenarios of `votesync demo`: each command exists, each line fits, each pattern can be found."""
 
-from __future__ import annotations
-
 import re
 import shlex
 
@@ -11,18 +9,18 @@ from typer.testing import CliRunner
 from votesync_cli.app import app
 from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, shown
-from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, DemoStep
+from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS
 
 SEATED = {seat: node for node, seat in enumerate(SEATS)}
 
 
-def steps(name: str) -> list[DemoStep]:
+def steps(name):
     whole = SCENARIOS[name].all_steps("docker", fresh=True), SCENARIOS[name].all_steps("local", is_up=True)
     return [step.seated(SEATED) for some in whole for step in some]
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_every_command_of_a_scenario_exists_with_its_options(name: str) -> None:
+def test_every_command_of_a_scenario_exists_with_its_options(name):
     for step in steps(name):
         program, *words = shlex.split(step.command)
         assert program in {"votesync", "grep"}
@@ -32,7 +30,7 @@ def test_every_command_of_a_scenario_exists_with_its_options(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_scenario_names_nodes_and_ends_with_the_proof(name: str) -> None:
+def test_a_scenario_names_nodes_and_ends_with_the_proof(name):
     for step in steps(name):
         assert "$" not in step.words + step.command + step.look
         re.compile(step.shows)
@@ -40,7 +38,7 @@ def test_a_scenario_names_nodes_and_ends_with_the_proof(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name: str) -> None:
+def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name):
     for step in steps(name):
         lines = shown(step.command)
         assert max(map(len, lines)) <= WIDTH

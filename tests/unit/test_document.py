@@ -1,7 +1,5 @@
 """YAML that remembers its lines, and the variables in it."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from hypothesis import given
@@ -18,19 +16,19 @@ PLAIN = st.recursive(
 
 
 @given(st.dictionaries(st.text("abc", min_size=1, max_size=3), PLAIN, max_size=4))
-def test_it_reads_the_same_data_as_plain_yaml(value: dict[str, object]) -> None:
+def test_it_reads_the_same_data_as_plain_yaml(value):
     text = yaml.safe_dump(value, allow_unicode=True)
     assert Document(text, "f").data == yaml.safe_load(text)
 
 
-def test_every_key_and_item_has_a_line_number() -> None:
+def test_every_key_and_item_has_a_line_number():
     source = Document("a: 1\nb:\n  c: 2\n  d:\n    - x\n    - y=1\n", "f")
     assert [source.line(path) for path in ((), ("a",), ("b",), ("b", "c"), ("b", "d"))] == [1, 1, 2, 3, 4]
     assert [source.line(("b", "d", item)) for item in (0, 1, "y")] == [5, 6, 6]
     assert source.line(("b", "nothing", "here")) == 2, "the innermost thing that exists"
 
 
-def test_merged_keys_keep_their_line_and_can_be_overridden() -> None:
+def test_merged_keys_keep_their_line_and_can_be_overridden():
     source = Document("x: &x\n  a: 1\n  b: 2\ny:\n  <<: *x\n  b: 3\nz:\n  <<: *x\n", "f")
     assert source.data["y"] == {"a": 1, "b": 3}
     assert [source.line(("y", key)) for key in "ab"] == [2, 6]
@@ -38,7 +36,7 @@ def test_merged_keys_keep_their_line_and_can_be_overridden() -> None:
 
 
 @pytest.mark.parametrize("text", ["a: 1\nb: 2\na: 3\n", "x: 1\ny: {a: 1, b: 2, a: 3}\n"])
-def test_a_duplicate_key_is_rejected(text: str) -> None:
+def test_a_duplicate_key_is_rejected(text):
     with pytest.raises(ComposeFileError, match="duplicate key 'a'"):
         Document(text, "f")
 
@@ -58,12 +56,12 @@ def test_a_duplicate_key_is_rejected(text: str) -> None:
         ("a${A}b${NO:-c}", "a1bc"),
     ],
 )
-def test_variables_are_interpolated_like_in_compose(text: str, value: str) -> None:
+def test_variables_are_interpolated_like_in_compose(text, value):
     assert Document(yaml.safe_dump({"k": [text]}), "f", {"A": "1", "EMPTY": ""}).data == {"k": [value]}
 
 
 @pytest.mark.parametrize("text", ["${NO:?it must}", "${EMPTY:?it must}", "${", "${A", "${1}"])
-def test_an_unset_required_variable_is_reported_with_its_line(text: str) -> None:
+def test_an_unset_required_variable_is_reported_with_its_line(text):
     with pytest.raises(ComposeFileError) as caught:
         Document(f"\n\nk:\n  - '{text}'\n", "f", {"A": "1", "EMPTY": ""})
     assert caught.value.line == 4

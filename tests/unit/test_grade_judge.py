@@ -1,47 +1,43 @@
 """What one run says of each promise: kept only where it could have been broken, and broken with the lines that show it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from pathlib import Path
 
 from tests.unit.grade_maker import SECOND, again, block, sent, trial
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, judge
-from votesync_cli.lab.grade.story import FailureStory
 from votesync_cli.lab.grade.trial import Awaited, Sight, Trial, TrialFault
 
 FIRST, SECOND_ONE = sent("c0", 1, 0.0, 0.1), sent("c1", 1, 0.2, 0.3, node=1)
 GOOD = block(FIRST) + block(SECOND_ONE, node=1)
 
 
-def grades(run: Trial) -> dict[str, Grade]:
+def grades(run):
     return {finding.promise: finding.grade for finding in judge(run)}
 
 
-def broken(run: Trial, promise: str) -> FailureStory:
+def broken(run, promise):
     shown = next(finding.shown for finding in judge(run) if finding.promise == promise)
     assert shown is not None, f"{promise} is not broken"
     return shown
 
 
-def told(shown: FailureStory) -> list[str]:
+def told(shown):
     return [f"{kind}: {text}" for kind, text in shown.lines]
 
 
-def test_what_could_not_be_broken_is_not_exercised(tmp_path: Path) -> None:
+def test_what_could_not_be_broken_is_not_exercised(tmp_path):
     found = grades(trial(tmp_path, GOOD, FIRST, SECOND_ONE))
     kept = {named.LOSS, named.INVENTED, named.ORDER, named.TIME, named.PREFIX}
     assert {promise for promise, grade in found.items() if grade is Grade.KEPT} == kept
     assert {grade for promise, grade in found.items() if promise not in kept} == {Grade.UNTRIED}
 
 
-def test_without_any_answer_nothing_is_kept(tmp_path: Path) -> None:
+def test_without_any_answer_nothing_is_kept(tmp_path):
     found = grades(replace(trial(tmp_path, b"", sent("c0", 1, 0.0)), looks=0))
     assert set(found.values()) == {Grade.UNTRIED}
 
 
-def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tmp_path: Path) -> None:
+def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tmp_path):
     run = trial(tmp_path, block(SECOND_ONE, node=1), FIRST, SECOND_ONE)
     faults = (TrialFault("kill", "Killed node 0", SECOND // 20), TrialFault("kill", "Killed node 1", 5 * SECOND))
     shown = broken(replace(run, faults=faults), named.LOSS)
@@ -54,32 +50,34 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
     ]
 
 
-def test_a_second_copy_is_shown_with_both_places(tmp_path: Path) -> None:
+def test_a_second_copy_is_shown_with_both_places(tmp_path):
     twice = again(FIRST, 0.05, node=1)
     shown = broken(trial(tmp_path, GOOD + block(FIRST, node=1), twice, SECOND_ONE), named.DOUBLE)
     assert [line for line in told(shown) if line.startswith("line")] == [
-        "line 1: Container 0 ", "line 2: Mensagem: client c0 time: 1001 - message: 1",
-        "line 7: Container 1 ", "line 8: Mensagem: client c0 time: 1001 - message: 1",
-    ]  # fmt: skip
+        "line 1: Container 0 ",
+        "line 2: Mensagem: client c0 time: 1001 - message: 1",
+        "line 7: Container 1 ",
+        "line 8: Mensagem: client c0 time: 1001 - message: 1",
+    ]
 
 
-def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing_is_doubled(tmp_path: Path) -> None:
+def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing_is_doubled(tmp_path):
     assert grades(trial(tmp_path, GOOD, again(FIRST, 0.05, node=1), SECOND_ONE))[named.DOUBLE] is Grade.KEPT
 
 
-def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path: Path) -> None:
+def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
     shown = broken(trial(tmp_path, b"Container 0 \nMensagem: 1\n" + b"#" * 56 + b"\n", FIRST), named.ORDER)
     assert "`client <session> time: <time> - message: <text>`" in shown.what
     assert told(shown)[-1] == "line 2: Mensagem: 1"
 
 
-def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path: Path) -> None:
+def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
     run = trial(tmp_path, GOOD + block(sent("c7", 1, 0.0)), FIRST, SECOND_ONE)
     assert "names client c7" in broken(run, named.INVENTED).what
     assert grades(run)[named.LOSS] is Grade.KEPT
 
 
-def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path: Path) -> None:
+def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path):
     lost = sent("c0", 1, 0.0)
     run = replace(
         trial(tmp_path, GOOD, lost, SECOND_ONE),
@@ -91,7 +89,7 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path:
     assert grades(run)[named.ANSWERED] is Grade.UNTRIED
 
 
-def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path: Path) -> None:
+def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path):
     run = replace(
         trial(tmp_path, block(SECOND_ONE, node=1), FIRST, SECOND_ONE),
         awaited=(Awaited(named.ANSWERED, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
@@ -99,28 +97,28 @@ def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path: Path) ->
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was answered, but not written within 10 s"
 
 
-def test_what_a_node_answered_instead_is_shown(tmp_path: Path) -> None:
+def test_what_a_node_answered_instead_is_shown(tmp_path):
     strange = replace(sent("c0", 1, 0.0), replies=((SECOND, 0, '{"ok": true}'),))
     run = replace(trial(tmp_path, b"", strange), awaited=(Awaited(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),))
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was not acknowledged"
     assert 'answered: 1.00 s  node 0: {"ok": true}' in told(broken(run, named.ANSWERED))
 
 
-def test_a_fault_that_hit_nothing_proves_nothing(tmp_path: Path) -> None:
+def test_a_fault_that_hit_nothing_proves_nothing(tmp_path):
     awaited = (Awaited(named.MINORITY, 2, SECOND, 10.0),)
     for hit, grade in ((True, Grade.KEPT), (False, Grade.UNTRIED)):
         run = replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), faults=(TrialFault("cut", "", 0, hit=hit),), awaited=awaited)
         assert grades(run)[named.MINORITY] is grade
 
 
-def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path: Path) -> None:
+def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
     sight = Sight(named.LOSS, "message 1 of client c0 was answered before it was in the file", ("c0", 1))
     shown = broken(replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), sights=(sight,)), named.LOSS)
     assert shown.what == sight.what
     assert any(line.startswith("answered: 0.10 s") for line in told(shown))
 
 
-def test_nodes_that_do_not_start_answer_nobody() -> None:
+def test_nodes_that_do_not_start_answer_nobody():
     run = Trial("one-client", 1, problem="Node 0 ended with exit code 1", log=("NameError: name 'sys' is not defined",))
     assert told(broken(run, named.ANSWERED)) == ["log: NameError: name 'sys' is not defined"]
     assert set(grades(run).values()) == {Grade.BROKEN, Grade.UNTRIED}

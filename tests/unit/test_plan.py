@@ -1,7 +1,5 @@
 """The plans of `up`, compared as text; their convergence and their rollback."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,32 +8,32 @@ from hypothesis import strategies as st
 
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import Operation, changes, plan, rollback
-from votesync_cli.project.compose_file import ComposeProject, parse, render
+from votesync_cli.project.compose_file import parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 
-def project(nodes: int = 2, messages: int = 50) -> ComposeProject:
+def project(nodes=2, messages=50):
     return parse(render(ClusterSpec(cluster="demo", nodes=nodes, messages=messages)), Path("/x/compose.yml"), "demo", {})
 
 
 TWO = project()
 
 
-def seen(name: str, state: str = "running", *, code: int | None = None, of: ComposeProject = TWO) -> Observed:
+def seen(name, state="running", *, code=None, of=TWO):
     service = of.service(name)
     return Observed(name, service.role, service.id, state, config_hash=service.config_hash, exit_code=code)
 
 
-def all_seen(of: ComposeProject = TWO) -> list[Observed]:
+def all_seen(of=TWO):
     nodes = [seen(node.name, of=of) for node in of.nodes]
     return nodes + [seen(client.name, "exited", code=0, of=of) for client in of.clients]
 
 
-def text(operations: tuple[Operation, ...]) -> str:
+def text(operations):
     return "\n".join(f"{step.kind:<8} {step.service}: {step.reason}" for step in operations)
 
 
-def test_everything_is_created_nodes_first() -> None:
+def test_everything_is_created_nodes_first():
     assert text(plan(TWO, [])) == (
         "create   cluster_sync_1: not created yet\n"
         "create   cluster_sync_2: not created yet\n"
@@ -44,7 +42,7 @@ def test_everything_is_created_nodes_first() -> None:
     )
 
 
-def test_a_plan_for_several_hosts_says_where_and_why() -> None:
+def test_a_plan_for_several_hosts_says_where_and_why():
     left = replace(seen("cluster_sync_2"), host="vm3")
     assert text(changes(plan(project(nodes=1), [left], {"cluster_sync_1": "vm2 has the fewest nodes"}))) == (
         "remove   cluster_sync_2: not in compose.yml any more; it is on vm3\n"
@@ -53,7 +51,7 @@ def test_a_plan_for_several_hosts_says_where_and_why() -> None:
     )
 
 
-def test_a_second_up_finds_nothing_to_do() -> None:
+def test_a_second_up_finds_nothing_to_do():
     assert text(plan(TWO, all_seen())) == (
         "nothing  cluster_sync_1: already running\n"
         "nothing  cluster_sync_2: already running\n"
@@ -63,13 +61,13 @@ def test_a_second_up_finds_nothing_to_do() -> None:
     assert changes(plan(TWO, all_seen())) == ()
 
 
-def test_a_running_service_without_a_record_is_recreated() -> None:
+def test_a_running_service_without_a_record_is_recreated():
     stray = replace(seen("cluster_sync_1"), is_recorded=False)
     (step,) = changes(plan(TWO, [stray, *all_seen()[1:]]))
     assert text((step,)) == "recreate cluster_sync_1: running, but votesync's record of it is missing"
 
 
-def test_each_state_maps_to_one_step() -> None:
+def test_each_state_maps_to_one_step():
     found = [
         seen("cluster_sync_1", "paused"),
         seen("cluster_sync_2", "exited", code=137),
@@ -84,27 +82,27 @@ def test_each_state_maps_to_one_step() -> None:
     )
 
 
-def test_a_node_that_exited_with_0_is_restarted_but_a_client_is_not() -> None:
+def test_a_node_that_exited_with_0_is_restarted_but_a_client_is_not():
     steps = plan(TWO, [seen("cluster_sync_1", "exited", code=0), seen("client_1", "exited", code=0)])
     assert [step.kind for step in steps] == ["start", "create", "nothing", "create"]
 
 
-def test_an_unusable_service_is_recreated() -> None:
+def test_an_unusable_service_is_recreated():
     steps = plan(TWO, [seen("cluster_sync_1", "dead"), *all_seen()[1:]])
     assert [(step.kind, step.service) for step in changes(steps)] == [("recreate", "cluster_sync_1")]
 
 
-def test_an_edit_recreates_only_the_affected_services() -> None:
+def test_an_edit_recreates_only_the_affected_services():
     steps = plan(project(messages=7), all_seen())
     assert text(changes(steps)) == ("recreate client_1: configuration changed\nrecreate client_2: configuration changed")
 
 
-def test_a_service_created_by_compose_is_left_alone() -> None:
+def test_a_service_created_by_compose_is_left_alone():
     found = [replace(observed, config_hash="") for observed in all_seen()]
     assert changes(plan(project(messages=7), found)) == ()
 
 
-def test_orphans_are_removed_first_clients_before_nodes() -> None:
+def test_orphans_are_removed_first_clients_before_nodes():
     three = project(3)
     steps = plan(TWO, all_seen(three))
     assert text(steps[:2]) == (
@@ -113,7 +111,7 @@ def test_orphans_are_removed_first_clients_before_nodes() -> None:
     assert {step.kind for step in steps[2:4]} == {"recreate"}, "PEERS has changed"
 
 
-def test_a_rollback_undoes_the_steps_in_reverse_order() -> None:
+def test_a_rollback_undoes_the_steps_in_reverse_order():
     done = [
         Operation("remove", "client_9", "client"),
         Operation("start", "cluster_sync_1", "node"),
@@ -129,7 +127,7 @@ def test_a_rollback_undoes_the_steps_in_reverse_order() -> None:
     ]
 
 
-def test_progress_reads_like_dockers_with_a_reason_for_removals() -> None:
+def test_progress_reads_like_dockers_with_a_reason_for_removals():
     steps = [*plan(TWO, []), *changes(plan(project(messages=7), all_seen()))]
     assert [step.progress for step in steps[:1] + steps[-1:]] == [
         "Creating cluster_sync_1",
@@ -141,7 +139,7 @@ STATES = ["running", "paused", "restarting", "created", "exited", "dead"]
 
 
 @given(st.lists(st.sampled_from([None, *STATES]), min_size=4, max_size=4), st.sampled_from([0, 1, 137]), st.booleans())
-def test_after_a_plan_was_executed_nothing_is_left_to_do(states: list[str | None], code: int, other: bool) -> None:
+def test_after_a_plan_was_executed_nothing_is_left_to_do(states, code, other):
     wanted = project(messages=7) if other else TWO
     world = {
         service.name: seen(service.name, state, code=code if state == "exited" else None)

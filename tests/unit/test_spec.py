@@ -1,9 +1,5 @@
 """Valid settings of a cluster, and valid project names."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -14,12 +10,12 @@ from votesync_cli.flags import ClusterOptions
 from votesync_cli.project.spec import OPTIONS, SETTINGS, ClusterSpec, client_service, node_service, project_name, spec_from
 
 
-def test_names_start_at_one_and_ids_at_zero() -> None:
+def test_names_start_at_one_and_ids_at_zero():
     assert (node_service(0), client_service(4)) == ("cluster_sync_1", "client_5")
 
 
 @given(st.integers(1, 64))
-def test_every_node_accepts_its_generated_environment(nodes: int) -> None:
+def test_every_node_accepts_its_generated_environment(nodes):
     spec = ClusterSpec(cluster="c", nodes=nodes)
     for node in range(nodes):
         config = NodeConfig.from_env(spec.node_environment(node))
@@ -49,7 +45,7 @@ def test_every_node_accepts_its_generated_environment(nodes: int) -> None:
         ({"base_image": ""}, "--base-image"),
     ],
 )
-def test_an_invalid_value_is_reported_with_its_option(wrong: dict[str, Any], option: str) -> None:
+def test_an_invalid_value_is_reported_with_its_option(wrong, option):
     with pytest.raises(UsageError) as caught:
         ClusterSpec(cluster="c", **wrong)
     assert caught.value.message.startswith(option)
@@ -65,7 +61,7 @@ def test_an_invalid_value_is_reported_with_its_option(wrong: dict[str, Any], opt
         ({"heartbeat_ms": 300.0}, "It must be at most half of --election-min (400)."),
     ],
 )
-def test_limits_are_reported_with_option_names_and_all_digits(wrong: dict[str, Any], said: str) -> None:
+def test_limits_are_reported_with_option_names_and_all_digits(wrong, said):
     with pytest.raises(UsageError) as caught:
         ClusterSpec(cluster="c", **wrong)
     assert caught.value.hint == said
@@ -86,9 +82,7 @@ UNUSED |= {variable.lower() for variable in TUNABLES} - OPTIONS.keys()
         ({"listen": "10.0.0.7", "publish": 7000, "insecure": True}, False, ("10.0.0.7", 7000)),
     ],
 )
-def test_what_other_machines_reach_speaks_tls_unless_it_is_called_insecure(
-    shape: dict[str, Any], secured: bool, published: tuple[str, int] | None
-) -> None:
+def test_what_other_machines_reach_speaks_tls_unless_it_is_called_insecure(shape, secured, published):
     spec = ClusterSpec(cluster="c", **shape)
     assert (spec.is_secured, spec.published) == (secured, published)
     assert ("TLS_CERT" in spec.node_environment(0)) is ("CLIENT_TOKEN_FILE" in spec.client_environment(0)) is secured
@@ -98,12 +92,12 @@ def test_what_other_machines_reach_speaks_tls_unless_it_is_called_insecure(
 @pytest.mark.parametrize(
     "wrong", [{"listen": "everywhere"}, {"tls": True, "insecure": True}, {"tls": True, "node": "python my_node.py"}]
 )
-def test_doors_that_cannot_be_built_are_usage_errors(wrong: dict[str, Any]) -> None:
+def test_doors_that_cannot_be_built_are_usage_errors(wrong):
     with pytest.raises(UsageError):
         ClusterSpec(cluster="c", **wrong)
 
 
-def test_options_override_stored_settings_which_override_defaults() -> None:
+def test_options_override_stored_settings_which_override_defaults():
     spec = spec_from({"nodes": 7, "messages": 9}, {"messages": 3, "rate": None}, cluster="c", image="i", uid=1, gid=2)
     assert (spec.nodes, spec.messages, spec.rate, spec.uid, spec.gid) == (7, 3, 0.0, 1, 2)
     again = spec_from(spec.settings(), {}, cluster="c", image="i", uid=1, gid=2)
@@ -125,14 +119,14 @@ def test_options_override_stored_settings_which_override_defaults() -> None:
         ({"rate": 5.0}, {"messages": 1000}, "5"),
     ],
 )
-def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored: dict[str, Any], asked: dict[str, Any], pace: str) -> None:
+def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored, asked, pace):
     spec = spec_from(stored, asked, cluster="c", image="i", uid=1, gid=1)
     assert spec.client_environment(0)["RATE"] == pace
     again = spec_from(spec.settings(), {}, cluster="c", image="i", uid=1, gid=1)
     assert again == spec
 
 
-def test_damaged_settings_are_a_usage_error() -> None:
+def test_damaged_settings_are_a_usage_error():
     with pytest.raises(UsageError, match="x-votesync"):
         spec_from({"nodes": "five"}, {}, cluster="c", image="i", uid=1, gid=2)
 
@@ -148,13 +142,13 @@ def test_damaged_settings_are_a_usage_error() -> None:
         (None, "", "dir", "dir"),
     ],
 )
-def test_the_projects_name_follows_compose(flag: str | None, variable: str | None, directory: str, name: str) -> None:
+def test_the_projects_name_follows_compose(flag, variable, directory, name):
     environment = {} if variable is None else {"COMPOSE_PROJECT_NAME": variable}
     assert project_name(flag, environment, directory) == name
 
 
 @pytest.mark.parametrize("bad", ["Upper", "-x", "a b", "a.b", "ü"])
-def test_a_name_that_compose_rejects_is_rejected(bad: str) -> None:
+def test_a_name_that_compose_rejects_is_rejected(bad):
     with pytest.raises(UsageError, match="--project-name"):
         project_name(bad, {}, "dir")
     with pytest.raises(UsageError, match="COMPOSE_PROJECT_NAME"):

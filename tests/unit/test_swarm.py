@@ -1,9 +1,6 @@
 """What a swarm is asked for and what it says: places on hosts, the request for a service, and why one does not run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, cast
 
 import pytest
@@ -15,20 +12,20 @@ from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.labels import Host, assign, host_of, place_label
 from votesync_cli.engines.swarm.manager import Manager
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject, parse, render
+from votesync_cli.project.compose_file import parse, render
 from votesync_cli.project.spec import ClusterSpec
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> ComposeProject:
+def project(tmp_path):
     return parse(render(ClusterSpec(cluster="demo", nodes=5, copies=True)), tmp_path / "compose.yml", "demo", {})
 
 
-def host(number: int, labels: dict[str, str] | None = None, *, is_ready: bool = True) -> Host:
+def host(number, labels=None, *, is_ready=True):
     return Host(f"id{number}", f"vm{number}", f"10.0.0.{number}", f"10.0.0.{number}", is_ready, True, labels or {})
 
 
-def test_services_are_spread_evenly_and_stay_where_their_volume_is(project: ComposeProject) -> None:
+def test_services_are_spread_evenly_and_stay_where_their_volume_is(project):
     kept = {place_label(project, "cluster_sync_5"): "0123"}
     hosts = [host(1), host(2, kept), host(3), host(4, is_ready=False)]
     added = assign(project, hosts)
@@ -39,14 +36,14 @@ def test_services_are_spread_evenly_and_stay_where_their_volume_is(project: Comp
     assert assign(project, settled) == {}
 
 
-def test_a_host_that_does_not_answer_gets_nothing_while_there_are_others(project: ComposeProject) -> None:
+def test_a_host_that_does_not_answer_gets_nothing_while_there_are_others(project):
     left = {place_label(project, f"cluster_sync_{number}"): "0123" for number in (1, 2, 3, 4)}
     hosts = [host(1, left), host(2), host(3)]
     assert assign(project, hosts, {"vm2"}).keys() == {"id1", "id3"}
     assert assign(project, hosts, {"vm1", "vm2", "vm3"}).keys() == assign(project, hosts).keys() == {"id1", "id2", "id3"}
 
 
-def test_a_manager_that_others_do_not_reach_is_not_ready() -> None:
+def test_a_manager_that_others_do_not_reach_is_not_ready():
     node = {"ID": "x", "Spec": {"Availability": "active"}, "Status": {"State": "ready"}}
     assert Host.read(node).is_ready
     assert not Host.read(node | {"ManagerStatus": {"Reachability": "unreachable"}}).is_ready
@@ -55,26 +52,26 @@ def test_a_manager_that_others_do_not_reach_is_not_ready() -> None:
 class Seats:
     """A manager that notes in which order seats are given up."""
 
-    def __init__(self) -> None:
-        self.deeds: list[str] = []
+    def __init__(self):
+        self.deeds = []
 
-    def mark(self, project: ComposeProject, name: str, authority: str, kind: str) -> None:
+    def mark(self, project, name, authority, kind):
         self.deeds.append(f"{kind} {name}")
 
-    def deployed(self, project: ComposeProject, patience: float) -> list[Deployed]:
+    def deployed(self, project, patience):
         return []
 
-    def hosts(self) -> list[Host]:
+    def hosts(self):
         return [host(1, {"votesync.demo.cluster_sync_2": "0123", "votesync.demo.client_2": "4567"})]
 
-    def label(self, host: str, changes: dict[str, str | None]) -> None:
+    def label(self, host, changes):
         self.deeds.append(f"label {changes}")
 
-    def unmark(self, project: ComposeProject, names: list[str]) -> None:
+    def unmark(self, project, names):
         self.deeds.append(f"unmark {names}")
 
 
-def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project: ComposeProject) -> None:
+def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
     seats = Seats()
     said = SwarmEngine(cast(Any, seats)).discard(project, ["cluster_sync_2"])
     assert seats.deeds == [
@@ -85,7 +82,7 @@ def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(proj
     assert "stays on its host" in said[0]
 
 
-def test_a_service_gets_code_keys_and_one_volume_on_its_host(project: ComposeProject) -> None:
+def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     node = project.nodes[2]
     files = [MountedFile("c1", "code", "/code.zip", False), MountedFile("s1", "key", "/run/key.pem", True)]
     request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
@@ -103,13 +100,13 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project: ComposePro
     assert {port["PublishMode"] for port in request["endpoint_spec"]["Ports"]} == {"host"}
 
 
-def item(image: str = "python:3.12-slim") -> dict[str, Any]:
+def item(image="python:3.12-slim"):
     told = {"service": "cluster_sync_1", "role": "node", "id": "0", "config-hash": "h", "port": "9000"}
     labels = {f"io.votesync.{name}": value for name, value in told.items()}
     return {"ID": "x", "Spec": {"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": image}}}}
 
 
-def task(state: str, error: str = "") -> dict[str, Any]:
+def task(state, error=""):
     return {"Status": {"State": state, "Err": error, "ContainerStatus": {"ContainerID": "0123456789abcdef"}}}
 
 
@@ -126,7 +123,7 @@ def task(state: str, error: str = "") -> dict[str, Any]:
         ([], "restarting", "not started it on vm1 yet"),
     ],
 )
-def test_why_a_service_does_not_run(tasks: list[dict[str, Any]], state: str, problem: str) -> None:
+def test_why_a_service_does_not_run(tasks, state, problem):
     found = Deployed.read(item(), tasks, host(1))
     assert found.state == state
     assert problem in found.problem
@@ -134,7 +131,7 @@ def test_why_a_service_does_not_run(tasks: list[dict[str, Any]], state: str, pro
     assert from_json(to_json([found])) == [found]
 
 
-def test_a_manager_that_leads_has_its_address_from_the_managers() -> None:
+def test_a_manager_that_leads_has_its_address_from_the_managers():
     node = {
         "ID": "x",
         "Spec": {"Role": "manager", "Availability": "active", "Labels": {}},
@@ -143,21 +140,21 @@ def test_a_manager_that_leads_has_its_address_from_the_managers() -> None:
         "ManagerStatus": {"Addr": "10.0.0.1:2377"},
     }
     assert (Host.read(node).address, Host.read(node).joined) == ("10.0.0.1", "10.0.0.1")
-    node["Spec"] = {**node["Spec"], "Labels": {"votesync.address": "203.0.113.7"}}  # type: ignore[dict-item]  # as JSON has it
+    node["Spec"] = {**node["Spec"], "Labels": {"votesync.address": "203.0.113.7"}}
     assert (Host.read(node).address, Host.read(node).joined) == ("203.0.113.7", "10.0.0.1")
 
 
 class AnothersManager:
     """Nothing runs, but somebody else's nodes left journals under the same name."""
 
-    def deployed(self, project: ComposeProject, patience: float) -> list[Deployed]:
+    def deployed(self, project, patience):
         return []
 
-    def owners(self, project: ComposeProject) -> set[str]:
+    def owners(self, project):
         return {"another"}
 
 
-def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path: Path) -> None:
+def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
     text = render(ClusterSpec(cluster="demo", nodes=3, copies=True, listen="0.0.0.0"))
     project = parse(text, tmp_path / "compose.yml", "demo", {})
     with pytest.raises(EnvironmentFault, match="from another directory"):
@@ -168,7 +165,7 @@ def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path: Path) -> None:
     ("doors", "why"),
     [({"listen": "10.0.0.1"}, "not on 10.0.0.1 only"), ({"listen": "0.0.0.0", "insecure": True}, "always use TLS")],
 )
-def test_what_a_swarm_cannot_publish_as_asked_is_refused(tmp_path: Path, doors: dict[str, Any], why: str) -> None:
+def test_what_a_swarm_cannot_publish_as_asked_is_refused(tmp_path, doors, why):
     text = render(ClusterSpec(cluster="demo", nodes=3, copies=True, **doors))
     project = parse(text, tmp_path / "compose.yml", "demo", {})
     with pytest.raises(EnvironmentFault, match=why):
@@ -178,49 +175,49 @@ def test_what_a_swarm_cannot_publish_as_asked_is_refused(tmp_path: Path, doors: 
 class Hesitant:
     """A manager that creates a service, but loses its leader before it can say so."""
 
-    def __init__(self) -> None:
-        self.made: list[str] = []
+    def __init__(self):
+        self.made = []
 
-    def create_service(self, name: str) -> None:
+    def create_service(self, name):
         if name in self.made:
             raise APIError("409", explanation=f"rpc error: name conflicts with an existing object: service {name}")
         self.made.append(name)
         raise APIError("500", explanation="rpc error: code = DeadlineExceeded desc = context deadline exceeded")
 
 
-def test_a_service_that_was_created_during_an_election_is_no_conflict() -> None:
+def test_a_service_that_was_created_during_an_election_is_no_conflict():
     api = Hesitant()
     Manager(cast(Any, api)).create("cluster_sync_1", {"name": "demo_cluster_sync_1"})
     assert api.made == ["demo_cluster_sync_1"]
 
 
-def test_a_host_that_has_not_joined_completely_has_no_name_yet() -> None:
+def test_a_host_that_has_not_joined_completely_has_no_name_yet():
     assert Host.read({"ID": "x1", "Spec": {}, "Description": {}, "Status": {"State": "unknown"}}).name == "x1"
 
 
 class Shared:
     """A swarm that others use, too."""
 
-    def __init__(self) -> None:
-        self.spec: dict[str, Any] = {"Name": "default", "Labels": {}, "Dispatcher": {"HeartbeatPeriod": 5_000_000_000}}
+    def __init__(self):
+        self.spec = {"Name": "default", "Labels": {}, "Dispatcher": {"HeartbeatPeriod": 5_000_000_000}}
         self.changes = 0
 
-    def inspect_swarm(self) -> dict[str, Any]:
+    def inspect_swarm(self):
         return {"Version": {"Index": self.changes}, "Spec": self.spec}
 
-    def update_swarm(self, version: int, swarm_spec: dict[str, Any]) -> None:
+    def update_swarm(self, version, swarm_spec):
         assert version == self.changes
         self.spec, self.changes = swarm_spec, self.changes + 1
 
-    def services(self, filters: dict[str, Any]) -> list[dict[str, Any]]:
+    def services(self, filters):
         return []
 
     @property
-    def period(self) -> float:
+    def period(self):
         return float(self.spec["Dispatcher"]["HeartbeatPeriod"]) / 1e9
 
 
-def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_restored(project: ComposeProject) -> None:
+def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_restored(project):
     api, said = Shared(), list[str]()
     manager, other = Manager(cast(Any, api)), replace(project, name="other")
     manager.be_patient(project, "", said.append)
@@ -236,7 +233,7 @@ def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_resto
     assert (api.period, api.spec["Labels"]) == (5, {})
 
 
-def test_a_heartbeat_that_somebody_else_has_set_since_stays(project: ComposeProject) -> None:
+def test_a_heartbeat_that_somebody_else_has_set_since_stays(project):
     api = Shared()
     manager = Manager(cast(Any, api))
     manager.be_patient(project, "120", lambda _: None)

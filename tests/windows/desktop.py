@@ -1,30 +1,27 @@
 """What Docker Desktop does on Windows, in front of this machine's engine: a port, and mounts by drive letter."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket
 import threading
-from collections.abc import Callable, Iterator
 
 ENGINE = "/var/run/docker.sock"
 _SOURCE = re.compile(rb'(?<="Source": ")Z:(?:[^"\\]|\\\\)*')  # Wine's drive Z: is the root of this machine
 
 
-def _as_here(data: bytes) -> bytes:
+def _as_here(data):
     """The same request with the paths of this machine, and as long: `Z:\\\\tmp` in JSON becomes `////tmp`."""
     return _SOURCE.sub(lambda path: path[0].replace(b"Z:", b"//").replace(b"\\\\", b"//"), data)
 
 
-def _pump(source: socket.socket, target: socket.socket, changed: Callable[[bytes], bytes]) -> None:
+def _pump(source, target, changed):
     with contextlib.suppress(OSError):
         while data := source.recv(1 << 20):
             target.sendall(changed(data))
         target.shutdown(socket.SHUT_WR)
 
 
-def _serve(client: socket.socket) -> None:
+def _serve(client):
     with client, socket.socket(socket.AF_UNIX) as engine:
         engine.connect(ENGINE)
         asking = threading.Thread(target=_pump, args=(client, engine, _as_here), daemon=True)
@@ -34,11 +31,11 @@ def _serve(client: socket.socket) -> None:
 
 
 @contextlib.contextmanager
-def desktop() -> Iterator[str]:
+def desktop():
     """The value of DOCKER_HOST; only this machine can connect."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
-        def accept() -> None:
+        def accept():
             with contextlib.suppress(OSError):  # closed
                 while True:
                     threading.Thread(target=_serve, args=(server.accept()[0],), daemon=True).start()

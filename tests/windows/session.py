@@ -3,8 +3,6 @@
 Their output goes to files with the encoding that a pipe has on Windows.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys
@@ -15,11 +13,11 @@ from pathlib import Path
 from unittest import mock
 
 
-def run(words: list[str], stdin: str = "") -> dict[str, object]:
+def run(words, stdin=""):
     """Run `votesync` with these words."""
     from votesync_cli.__main__ import main
 
-    code: object = 0
+    code = 0
     began = time.monotonic()
     with contextlib.ExitStack() as stack:
         place = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -42,7 +40,7 @@ def run(words: list[str], stdin: str = "") -> dict[str, object]:
     return {"words": words, "code": code, "out": said[0], "err": said[1], "seconds": round(time.monotonic() - began, 1)}
 
 
-def main() -> None:
+def main():
     """Read the command lines from a file: a list of words each, where the last may be what stdin has."""
     tempfile.tempdir = str(Path.cwd())  # on the only drive that the engine sees
     for words, stdin in json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")):

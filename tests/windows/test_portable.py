@@ -1,11 +1,8 @@
 """What only POSIX has stays in the few places that cannot do without it, so that every command starts on Windows."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys
-from collections.abc import Iterator
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -59,7 +56,7 @@ print(len(VERBS), "verbs")
 """
 
 
-def uses(tree: ast.AST) -> Iterator[str]:
+def uses(tree):
     """What a module uses of the above, wherever in it."""
     for node in ast.walk(tree):
         match node:
@@ -69,14 +66,14 @@ def uses(tree: ast.AST) -> Iterator[str]:
                 yield f"{place}.{name}"
 
 
-def test_only_a_few_places_use_what_only_posix_has() -> None:
+def test_only_a_few_places_use_what_only_posix_has():
     files = [path.relative_to(ROOT) for package in ("node_runtime", "votesync_cli") for path in (ROOT / package).rglob("*.py")]
     others = [path for path in files if not any(fnmatch(path.as_posix(), corner) for corner in CORNERS)]
     found = [f"{path}: {use}" for path in others for use in uses(ast.parse((ROOT / path).read_text("utf-8")))]
     assert not found, "ask node_runtime.platform instead:\n" + "\n".join(found)
 
 
-def test_every_module_is_imported_and_every_verb_explains_itself_without_posix() -> None:
+def test_every_module_is_imported_and_every_verb_explains_itself_without_posix():
     done = subprocess.run(
         [sys.executable, "-c", WITHOUT_POSIX, repr((MODULES, NAMES))], capture_output=True, text=True, timeout=120, check=False
     )

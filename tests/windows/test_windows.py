@@ -1,15 +1,11 @@
 """The command line on the real Python for Windows, which Wine runs on Linux, with a Docker Engine."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
 import shutil
 import subprocess
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -81,14 +77,14 @@ def answers(base_image, tmp_path_factory):
     return {" ".join(answer["words"][:2]): answer for answer in reversed(answers)} | {"directory": {"path": directory}}
 
 
-def test_every_verb_works_except_for_the_local_engine(answers: Mapping[str, Mapping[str, Any]]) -> None:
+def test_every_verb_works_except_for_the_local_engine(answers):
     failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] != ["up", "--engine", "local"]]
     assert not failed, failed
     assert "The local engine needs Linux, macOS or WSL." in answers["up --engine"]["err"]
     assert "passes 11 rules" in answers["verify"]["out"]
 
 
-def test_texts_and_files_are_those_of_any_other_system(answers: Mapping[str, Mapping[str, Any]]) -> None:
+def test_texts_and_files_are_those_of_any_other_system(answers):
     texts = [json.loads(line)["text"] for line in answers["file --json"]["out"].splitlines()]
     assert any(text.endswith(f"message: {TEXT}") for text in texts), texts
     assert any(text.endswith("message: from a pipe") for text in texts), texts

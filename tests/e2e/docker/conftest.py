@@ -1,24 +1,18 @@
 """Projects on Docker that are removed after their tests."""
 
-from __future__ import annotations
-
 import os
-from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import Cluster, wipe
 
-Maker = Callable[[str], Cluster]
-
 
 @pytest.fixture
-def make_cluster(base_image: str, tmp_path: Path) -> Iterator[Maker]:
+def make_cluster(base_image, tmp_path):
     """Projects of one test, by a short name; leftovers are found by label and removed."""
-    made: list[Cluster] = []
+    made = []
 
-    def make(name: str) -> Cluster:
+    def make(name):
         made.append(Cluster(tmp_path / name, f"vst{os.getpid()}-{name.replace(' ', '')}", base_image))
         return made[-1]
 
@@ -28,7 +22,7 @@ def make_cluster(base_image: str, tmp_path: Path) -> Iterator[Maker]:
 
 
 @pytest.fixture(scope="module")
-def five(base_image: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def five(base_image, tmp_path_factory):
     """Five nodes and five clients of 30 messages, in a directory whose name has a space."""
     cluster = Cluster(tmp_path_factory.mktemp("docker") / "five nodes", f"vst{os.getpid()}-five", base_image)
     try:

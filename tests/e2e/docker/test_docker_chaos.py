@@ -1,23 +1,19 @@
 """Faults and chaos on a real Docker Engine: the same commands, the same verdicts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
 
-from tests.e2e.docker.conftest import Maker
-from tests.e2e.docker.docker_cluster import Cluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.long
 
 
-def healthy(cluster: Cluster) -> set[int]:
+def healthy(cluster):
     return {int(row["node"]) for row in cluster.rows("status") if row.get("healthy")}
 
 
-def test_a_partition_and_a_chaos_run(make_cluster: Maker) -> None:
+def test_a_partition_and_a_chaos_run(make_cluster):
     cluster = make_cluster("chaos")
     up = ("up", "--engine", "docker", "--nodes", "3", "--faults", "--messages", "100000", "--rate", "30", "--timeout", "120")
     cluster.cli(*up)
@@ -25,7 +21,7 @@ def test_a_partition_and_a_chaos_run(make_cluster: Maker) -> None:
     statuses = json.loads(cluster.cli("fault", "list", "--json").stdout.splitlines()[0])
     assert statuses["kind"] == "cut"
 
-    def only_the_majority_is_well() -> bool:
+    def only_the_majority_is_well():
         return healthy(cluster) == {1, 2}
 
     until(only_the_majority_is_well, "the one that is cut off knows it")

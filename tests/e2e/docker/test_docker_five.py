@@ -3,8 +3,6 @@
 The tests share one cluster and leave every node running.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import socket
@@ -12,14 +10,13 @@ import time
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, docker
+from tests.e2e.docker.docker_cluster import docker
 from tests.waiting import LIMIT, until
-from votesync_cli.engines.docker.engine import DockerEngine
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside
 from votesync_cli.errors import CommandFailed, TimedOut
 
 
-def test_a_container_is_hardened_as_configured(five: Cluster) -> None:
+def test_a_container_is_hardened_as_configured(five):
     for service in five.project.services:
         seen = five.inspect(service.name)
         host = seen["HostConfig"]
@@ -38,7 +35,7 @@ def test_a_container_is_hardened_as_configured(five: Cluster) -> None:
         assert seen["Config"]["StopTimeout"] == 5
 
 
-def test_only_the_mounted_directories_are_writable_inside(five: Cluster, engine: DockerEngine) -> None:
+def test_only_the_mounted_directories_are_writable_inside(five, engine):
     script = "id -u; grep -E '^(CapEff|NoNewPrivs)' /proc/self/status; touch /opt/votesync/x; touch /shared/x && rm /shared/x"
     done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", script])
     said = done.stdout.decode().split()
@@ -49,7 +46,7 @@ def test_only_the_mounted_directories_are_writable_inside(five: Cluster, engine:
     assert done.code == 0
 
 
-def test_a_container_has_the_labels_of_compose_and_votesync(five: Cluster) -> None:
+def test_a_container_has_the_labels_of_compose_and_votesync(five):
     node, client = five.inspect("cluster_sync_2"), five.inspect("client_2")
     said = node["Config"]["Labels"]
     assert node["Name"] == f"/{five.name}-cluster_sync_2-1"
@@ -69,13 +66,13 @@ def test_a_container_has_the_labels_of_compose_and_votesync(five: Cluster) -> No
     assert "cluster_sync_2" in node["NetworkSettings"]["Networks"][f"{five.name}_default"]["Aliases"]
 
 
-def test_the_healthcheck_is_that_of_the_file(five: Cluster) -> None:
+def test_the_healthcheck_is_that_of_the_file(five):
     said = five.inspect("cluster_sync_1")["Config"]["Healthcheck"]
     assert said["Test"] == ["CMD", "python", "-m", "node_runtime", "ctl", "health"]
     assert (said["Interval"], said["Timeout"], said["StartPeriod"]) == (5_000_000_000, 5_000_000_000, 60_000_000_000)
 
 
-def test_ps_and_status_show_five_nodes_and_five_clients(five: Cluster) -> None:
+def test_ps_and_status_show_five_nodes_and_five_clients(five):
     rows = five.rows("ps")
     assert [row["service"] for row in rows] == [service.name for service in five.project.services]
     assert all(row["state"] == "running" for row in rows if row["role"] == "node")
@@ -84,14 +81,14 @@ def test_ps_and_status_show_five_nodes_and_five_clients(five: Cluster) -> None:
     assert len({row["leader"] for row in status}) == 1
 
 
-def test_the_clients_messages_are_in_the_file_and_it_passes_verify(five: Cluster) -> None:
+def test_the_clients_messages_are_in_the_file_and_it_passes_verify(five):
     five.cli("wait", "--timeout", "60")
     data = five.output.read_text()
     assert data.count("Mensagem: ") >= 150
     assert "FAIL" not in five.cli("verify").stdout
 
 
-def test_sent_lines_are_written_once(five: Cluster) -> None:
+def test_sent_lines_are_written_once(five):
     five.cli("send", "--node", "3", "hello from outside")
     with five.begin("send") as lines:
         lines.communicate("one line\nanother line\n", timeout=LIMIT)
@@ -101,14 +98,13 @@ def test_sent_lines_are_written_once(five: Cluster) -> None:
         assert data.count(f"message: {text}\n") == 1
 
 
-def test_tail_shows_the_votes_of_finished_rounds(five: Cluster) -> None:
+def test_tail_shows_the_votes_of_finished_rounds(five):
     rows = [json.loads(line) for line in five.cli("tail", "--no-follow", "--json").stdout.splitlines()]
     assert len(rows) > 10
 
 
-def test_ctrl_c_stops_tail_but_not_the_cluster(five: Cluster) -> None:
+def test_ctrl_c_stops_tail_but_not_the_cluster(five):
     tail = five.begin("tail", "--json")
-    assert tail.stdout is not None
     assert tail.stdout.readline(), "it shows something"
     tail.send_signal(signal.SIGINT)
     _, said = tail.communicate(timeout=LIMIT)
@@ -117,12 +113,12 @@ def test_ctrl_c_stops_tail_but_not_the_cluster(five: Cluster) -> None:
     assert all(row["state"] == "running" for row in five.rows("ps") if row["role"] == "node")
 
 
-def test_the_engine_runs_commands_with_stdin_and_separate_outputs(five: Cluster, engine: DockerEngine) -> None:
+def test_the_engine_runs_commands_with_stdin_and_separate_outputs(five, engine):
     done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", "cat; echo said >&2; exit 3"], stdin=b"x" * 300_000)
     assert (done.code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
 
 
-def test_the_admin_socket_works_from_outside_and_inside(five: Cluster, engine: DockerEngine) -> None:
+def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     name = "cluster_sync_4"
     inside = ask_inside(lambda command: engine.run(five.project, name, command), name, {"op": "status"})
     direct = ask_directly(five.inspect(name)["State"]["Pid"], "/data", name, {"op": "status"}, 5.0)
@@ -134,12 +130,12 @@ def test_the_admin_socket_works_from_outside_and_inside(five: Cluster, engine: D
     assert not [path for path in data_dir.rglob("*") if path.is_socket()], "mounts of other systems take no sockets"
 
 
-def test_a_hanging_command_times_out(five: Cluster, engine: DockerEngine) -> None:
+def test_a_hanging_command_times_out(five, engine):
     with pytest.raises(TimedOut, match=r"did not finish within 0\.5 seconds"):
         engine.run(five.project, "cluster_sync_1", ["sleep", "600"], timeout=0.5)
 
 
-def test_a_nodes_client_port_is_reachable_at_the_shown_address(five: Cluster, engine: DockerEngine) -> None:
+def test_a_nodes_client_port_is_reachable_at_the_shown_address(five, engine):
     addresses = [seen.client_address for seen in engine.observe(five.project) if seen.role == "node"]
     assert len(set(addresses)) == 5
     assert all(address is not None and address.endswith(f":{5000 + node}") for node, address in enumerate(addresses))
@@ -149,19 +145,19 @@ def test_a_nodes_client_port_is_reachable_at_the_shown_address(five: Cluster, en
         assert json.loads(replies.readline())["node"] == 2
 
 
-def test_a_split_log_line_is_joined(five: Cluster, engine: DockerEngine) -> None:
+def test_a_split_log_line_is_joined(five, engine):
     script = "head -c 100000 /dev/zero | tr '\\0' x >/proc/1/fd/1; echo >/proc/1/fd/1"
     done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", script])
     assert done.code == 0, done.stderr
 
-    def there() -> bool:
+    def there():
         lines = engine.logs(five.project, ["cluster_sync_1"], follow=False, since=None)
         return any(line.line == "x" * 100_000 for line in lines)
 
     until(there, "the long line is in the log, in one piece")
 
 
-def test_the_cluster_survives_the_kill_and_return_of_its_leader(five: Cluster, engine: DockerEngine) -> None:
+def test_the_cluster_survives_the_kill_and_return_of_its_leader(five, engine):
     old = five.leader()
     five.cli("kill", str(old))
     assert five.inspect(f"cluster_sync_{old + 1}")["State"]["ExitCode"] == 137
@@ -173,7 +169,7 @@ def test_the_cluster_survives_the_kill_and_return_of_its_leader(five: Cluster, e
     until(lambda: five.status(engine, old).get("decided", 0) >= decided, "the killed node catches up")
 
 
-def test_a_paused_node_is_reported_as_paused_and_continues_afterwards(five: Cluster, engine: DockerEngine) -> None:
+def test_a_paused_node_is_reported_as_paused_and_continues_afterwards(five, engine):
     node = (five.leader() + 1) % 5
     name = f"cluster_sync_{node + 1}"
     five.cli("pause", str(node))
@@ -188,7 +184,7 @@ def test_a_paused_node_is_reported_as_paused_and_continues_afterwards(five: Clus
     until(lambda: five.status(engine, node).get("healthy"), "it is well again")
 
 
-def test_following_continues_after_the_restart_of_a_node(five: Cluster, engine: DockerEngine) -> None:
+def test_following_continues_after_the_restart_of_a_node(five, engine):
     node = (five.leader() + 2) % 5
     name = f"cluster_sync_{node + 1}"
     lines = engine.logs(five.project, [name], follow=True, since=time.time() - 0.5)
@@ -198,12 +194,12 @@ def test_following_continues_after_the_restart_of_a_node(five: Cluster, engine: 
         starts += '"event":"start"' in line.line
         if starts and '"event":"follow"' in line.line:
             break
-    lines.close()  # type: ignore[attr-defined]  # it is a generator
+    lines.close()
     assert starts == 1
     assert five.inspect(name)["State"]["Running"] is True
 
 
-def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five: Cluster) -> None:
+def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
     names = {service.name for service in five.project.services}
     assert set(five.compose("ps", "--services").split()) == names
     nodes = [node.name for node in five.project.nodes]
@@ -215,18 +211,18 @@ def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five: C
     assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was made anew"
 
 
-def test_a_second_up_finds_nothing_to_do_and_builds_nothing(five: Cluster) -> None:
+def test_a_second_up_finds_nothing_to_do_and_builds_nothing(five):
     five.cli("wait", "--timeout", "60")
     done = five.cli("up")
     assert "Everything is up to date." in done.stdout
     assert "Building" not in done.stderr
 
 
-def test_the_file_still_passes_verify(five: Cluster) -> None:
+def test_the_file_still_passes_verify(five):
     five.cli("wait", "--timeout", "60")
     assert "FAIL" not in five.cli("verify").stdout
 
 
-def _leader_other_than(five: Cluster, old: int) -> int | None:
+def _leader_other_than(five, old):
     rows = [row for row in five.rows("status") if row.get("role") == "leader" and row["node"] != old]
     return int(rows[0]["node"]) if rows else None

@@ -1,16 +1,12 @@
 """Nodes that are not votesync's own, as containers: a program of this directory, and an image that somebody has built."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.docker.conftest import Maker
 from tests.e2e.docker.docker_cluster import docker
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "nodes" / "central_lock.py"
@@ -18,7 +14,7 @@ UP = ("up", "--engine", "docker", "--nodes", "2", "--messages", "3")
 
 
 @pytest.fixture
-def image(base_image: str, tmp_path: Path) -> Iterator[str]:
+def image(base_image, tmp_path):
     """An image that runs the example."""
     name, context = f"vst{os.getpid()}-lock:1", tmp_path / "image"
     context.mkdir()
@@ -31,7 +27,7 @@ def image(base_image: str, tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.long
-def test_programs_and_images_run_as_nodes(make_cluster: Maker, image: str) -> None:
+def test_programs_and_images_run_as_nodes(make_cluster, image):
     cluster = make_cluster("foreign")
     shutil.copy(EXAMPLE, cluster.directory / "my_node.py")
     for node in (("--node", "python my_node.py"), ("--node-image", image)):

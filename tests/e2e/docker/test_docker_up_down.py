@@ -1,7 +1,5 @@
 """`up` and `down` on Docker: what is left after each outcome, and that nothing else is affected."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -9,16 +7,13 @@ import re
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.docker.conftest import Maker
-from tests.e2e.docker.docker_cluster import Cluster, containers, docker, networks
+from tests.e2e.docker.docker_cluster import containers, docker, networks
 from tests.long import mostly_long
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.docker.build_context import image_name
-from votesync_cli.engines.docker.engine import DockerEngine
 from votesync_cli.engines.docker.labels import container_name
 
 UP = ("up", "--engine", "docker", "--nodes", "1", "--messages", "3")
@@ -26,7 +21,7 @@ QUICK = (*UP, "--no-wait")
 
 
 @pytest.fixture
-def old_python(base_image: str) -> Iterator[str]:
+def old_python(base_image):
     """An image that has a `python3` and it is 3.9, as far as the build can tell."""
     name = f"vst{os.getpid()}-old-python:1"
     script = r'printf "#!/bin/sh\nexit 1\n" > /usr/bin/python3 && chmod 755 /usr/bin/python3; rm -f /usr/local/bin/python*'
@@ -36,7 +31,7 @@ def old_python(base_image: str) -> Iterator[str]:
 
 
 @pytest.fixture
-def other_base(base_image: str) -> Iterator[str]:
+def other_base(base_image):
     """A base image of this test's own, so that there is a node image to build and all its containers are this test's."""
     name = f"vst{os.getpid()}-base:1"
     _built(name, f"FROM {base_image}\nLABEL org.votesync.test={os.getpid()}\n")
@@ -46,18 +41,18 @@ def other_base(base_image: str) -> Iterator[str]:
     docker("rmi", name)
 
 
-def _built(name: str, dockerfile: str) -> None:
+def _built(name, dockerfile):
     subprocess.run(
         ["docker", "build", "-q", "-t", name, "-"], input=dockerfile, text=True, check=True, capture_output=True, timeout=LIMIT
     )
 
 
-def assert_nothing_left(cluster: Cluster) -> None:
+def assert_nothing_left(cluster):
     assert containers(cluster.name) == []
     assert networks(cluster.name) == []
 
 
-def test_down_removes_everything_but_the_data_and_is_idempotent(make_cluster: Maker) -> None:
+def test_down_removes_everything_but_the_data_and_is_idempotent(make_cluster):
     cluster = make_cluster("down")
     cluster.cli(*UP)
     cluster.cli("wait", "--timeout", "60")
@@ -73,7 +68,7 @@ def test_down_removes_everything_but_the_data_and_is_idempotent(make_cluster: Ma
     assert not journal.exists()
 
 
-def test_two_parallel_projects_do_not_interfere(make_cluster: Maker) -> None:
+def test_two_parallel_projects_do_not_interfere(make_cluster):
     one, two = make_cluster("one"), make_cluster("two")
     one.cli(*UP)
     two.cli(*UP)
@@ -85,9 +80,9 @@ def test_two_parallel_projects_do_not_interfere(make_cluster: Maker) -> None:
     assert not one.output.read_text().count("still here")
 
 
-def test_a_project_of_the_same_name_in_another_directory_is_left_alone(make_cluster: Maker) -> None:
+def test_a_project_of_the_same_name_in_another_directory_is_left_alone(make_cluster):
     first, second = make_cluster("first"), make_cluster("second")
-    second.name = first.name
+    second.variables = first.variables
     first.cli(*QUICK)
     before = containers(first.name)
     said = second.cli(*UP, code=4).stderr
@@ -98,7 +93,7 @@ def test_a_project_of_the_same_name_in_another_directory_is_left_alone(make_clus
     assert all(row["state"] == "running" for row in first.rows("ps") if row["role"] == "node")
 
 
-def test_a_foreign_container_in_a_project_of_the_same_name_is_left_alone(make_cluster: Maker, base_image: str) -> None:
+def test_a_foreign_container_in_a_project_of_the_same_name_is_left_alone(make_cluster, base_image):
     cluster = make_cluster("stranger")
     cluster.cli(*QUICK)
     labels = ("--label", f"com.docker.compose.project={cluster.name}", "--label", "com.docker.compose.service=database")
@@ -107,7 +102,7 @@ def test_a_foreign_container_in_a_project_of_the_same_name_is_left_alone(make_cl
     assert containers(cluster.name) == [f"{cluster.name}-database-1"]
 
 
-def test_votesync_lists_and_removes_what_compose_started(make_cluster: Maker) -> None:
+def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     cluster = make_cluster("compose")
     cluster.cli("generate", "--nodes", "3", "--messages", "5")
     cluster.compose("up", "-d")
@@ -124,14 +119,14 @@ def test_votesync_lists_and_removes_what_compose_started(make_cluster: Maker) ->
     assert_nothing_left(cluster)
 
 
-def test_compose_removes_what_votesync_started(make_cluster: Maker) -> None:
+def test_compose_removes_what_votesync_started(make_cluster):
     cluster = make_cluster("composedown")
     cluster.cli(*QUICK)
     cluster.compose("down")
     assert_nothing_left(cluster)
 
 
-def test_a_missing_base_image_is_reported_with_a_solution(make_cluster: Maker) -> None:
+def test_a_missing_base_image_is_reported_with_a_solution(make_cluster):
     cluster = make_cluster("nobase")
     said = cluster.cli(*UP, "--base-image", "localhost:1/votesync/none:1", code=4).stderr
     assert "The image localhost:1/votesync/none:1 is not on this machine and cannot be pulled" in said
@@ -141,7 +136,7 @@ def test_a_missing_base_image_is_reported_with_a_solution(make_cluster: Maker) -
 
 
 @pytest.mark.long
-def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_cluster: Maker, old_python: str) -> None:
+def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_cluster, old_python):
     cluster = make_cluster("oldpython")
     said = cluster.cli(*UP, "--base-image", old_python, code=4).stderr
     assert f"The image {old_python} has no Python 3.11 or newer." in said
@@ -149,7 +144,7 @@ def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_cluste
 
 
 @pytest.mark.long
-def test_an_empty_base_image_is_reported(make_cluster: Maker) -> None:
+def test_an_empty_base_image_is_reported(make_cluster):
     name = f"vst{os.getpid()}-empty:1"
     _built(name, "FROM scratch\nLABEL empty=1\n")
     try:
@@ -161,7 +156,7 @@ def test_an_empty_base_image_is_reported(make_cluster: Maker) -> None:
 
 
 @pytest.mark.long
-def test_an_existing_image_is_reused_unless_the_base_changes(make_cluster: Maker, other_base: str) -> None:
+def test_an_existing_image_is_reused_unless_the_base_changes(make_cluster, other_base):
     cluster = make_cluster("image")
     cluster.cli(*QUICK)
     image = cluster.inspect("cluster_sync_1")["Image"]
@@ -174,10 +169,9 @@ def test_an_existing_image_is_reused_unless_the_base_changes(make_cluster: Maker
     cluster.cli("down")
 
 
-def _interrupt_up(cluster: Cluster, moment: str, *options: str) -> None:
+def _interrupt_up(cluster, moment, *options):
     """Press Ctrl-C when `up` says this, and see that it takes back what it did."""
     up = cluster.begin("up", "--engine", "docker", "--nodes", "3", *options)
-    assert up.stderr is not None
     seen = ""
     while moment not in seen:
         line = up.stderr.readline()
@@ -193,18 +187,18 @@ def _interrupt_up(cluster: Cluster, moment: str, *options: str) -> None:
 @pytest.mark.parametrize(
     "moment", mostly_long(["Creating cluster_sync_1", "Creating cluster_sync_3", "Creating client_1"], keep=1)
 )
-def test_ctrl_c_during_up_leaves_nothing(make_cluster: Maker, moment: str) -> None:
+def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
     _interrupt_up(make_cluster("interrupted"), moment)
 
 
 @pytest.mark.long
-def test_ctrl_c_during_the_build_leaves_nothing(make_cluster: Maker, other_base: str) -> None:
+def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
     _interrupt_up(make_cluster("unbuilt"), "Step 4/", "--base-image", other_base)
     left = ("ps", "-aq", "--filter", f"ancestor={other_base}")
     until(lambda: docker(*left) == "", "the engine removes the container of the build that was interrupted")
 
 
-def _bind_behind_a_free_port(taken: socket.socket) -> int:
+def _bind_behind_a_free_port(taken):
     """Listen on a port whose lower neighbour nobody uses, off the range from which the system gives ports to everybody."""
     for port in random.sample(range(20_000, 32_000), 1000):
         with contextlib.suppress(OSError), socket.socket() as free:
@@ -215,7 +209,7 @@ def _bind_behind_a_free_port(taken: socket.socket) -> int:
     raise AssertionError("no two free ports")
 
 
-def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster: Maker) -> None:
+def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("port")
     with socket.socket() as taken:
         port = _bind_behind_a_free_port(taken)
@@ -224,7 +218,7 @@ def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster: Maker) -> No
     assert_nothing_left(cluster)
 
 
-def test_published_ports_are_shown_as_addresses(make_cluster: Maker, engine: DockerEngine) -> None:
+def test_published_ports_are_shown_as_addresses(make_cluster, engine):
     cluster = make_cluster("publish")
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
@@ -233,7 +227,7 @@ def test_published_ports_are_shown_as_addresses(make_cluster: Maker, engine: Doc
     assert [seen.client_address for seen in engine.observe(cluster.project)] == [f"127.0.0.1:{port}", None]
 
 
-def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster: Maker, base_image: str) -> None:
+def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base_image):
     cluster = make_cluster("conflict")
     cluster.cli("generate", "--nodes", "1")
     name = container_name(cluster.project, cluster.project.services[0])
@@ -247,7 +241,7 @@ def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster: Make
         docker("rm", "-f", name)
 
 
-def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster: Maker) -> None:
+def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("rollback")
     cluster.cli("generate", "--nodes", "3")
     file = cluster.directory / "compose.yml"
@@ -262,7 +256,7 @@ def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster:
     assert_nothing_left(cluster)
 
 
-def test_a_changed_file_recreates_only_the_affected_services(make_cluster: Maker) -> None:
+def test_a_changed_file_recreates_only_the_affected_services(make_cluster):
     cluster = make_cluster("change")
     cluster.cli(*QUICK)
     node, client = (cluster.inspect(name)["Id"] for name in ("cluster_sync_1", "client_1"))

@@ -1,13 +1,10 @@
 """Podman in place of Docker: a Podman of the test's own, with its own storage, behind DOCKER_HOST."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -30,7 +27,7 @@ default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
 
 
 @pytest.fixture
-def podman(base_image: str) -> Iterator[str]:
+def podman(base_image):
     """The address of a Podman that has the base image and can run it; the reason is told where there is none."""
     if shutil.which("podman") is None:
         pytest.skip("podman is not installed")
@@ -60,8 +57,8 @@ def podman(base_image: str) -> Iterator[str]:
 
 
 @pytest.mark.long
-def test_a_cluster_runs_on_podman(podman: str, base_image: str, tmp_path: Path) -> None:
-    def run(*words: str) -> str:
+def test_a_cluster_runs_on_podman(podman, base_image, tmp_path):
+    def run(*words):
         return votesync(tmp_path, *words, DOCKER_HOST=podman, VOTESYNC_BASE_IMAGE=base_image).stdout
 
     run("up", "--engine", "docker", "--nodes", "3", "--messages", "20", "--rate", "0", "--timeout", "120")

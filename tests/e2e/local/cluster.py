@@ -1,28 +1,21 @@
 """A real cluster on the local engine: controlled through the command line, observed from outside, verified from its files."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
-import signal
 import subprocess
 import sys
 import threading
 from collections import defaultdict
 from pathlib import Path
-from typing import Any
 
 from node_runtime.client.history import read_events
 from node_runtime.net import control
 from node_runtime.protocol import votelog
-from tests.cli import votesync
+from tests.e2e.workspace import Workspace
 from tests.ports import free_port
 from tests.waiting import LIMIT, until
-from votesync_cli.engines.base import Observed
 from votesync_cli.engines.local.engine import LocalEngine
-from votesync_cli.project.compose_file import ComposeProject, load
-from votesync_cli.project.sources import find
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
@@ -32,31 +25,17 @@ ROOT = Path(__file__).resolve().parents[3]
 _BLOCK = re.compile(rb"Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: (\d+)\n")
 
 
-class Cluster:
+class Cluster(Workspace):
     """One project in a directory of its own."""
 
-    def __init__(self, directory: Path, nodes: int) -> None:
-        directory.mkdir(parents=True, exist_ok=True)
-        self.directory = directory
+    def __init__(self, directory, nodes):
+        super().__init__(directory)
         self.nodes = nodes
         self.engine = LocalEngine()
 
     # --- the command line ---
 
-    def command(self, *words: str) -> list[str]:
-        """The command line of a verb."""
-        return [sys.executable, "-m", "votesync_cli", *words]
-
-    @property
-    def environment(self) -> dict[str, str]:
-        """What a verb is started with."""
-        return {**os.environ, "PYTHONPATH": str(ROOT)}
-
-    def cli(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        """Run a verb and check its exit code."""
-        return votesync(self.directory, *words, code=code)
-
-    def begin(self, *words: str, **more: Any) -> subprocess.Popen[str]:
+    def begin(self, *words, **more):
         """Start a verb without waiting for it; its stderr is a pipe."""
         return subprocess.Popen(
             self.command(*words),
@@ -68,37 +47,27 @@ class Cluster:
             **more,
         )
 
-    def up(self, *words: str) -> None:
+    def up(self, *words):
         """`votesync up` on the local engine."""
         self.cli("up", "--engine", "local", "--nodes", str(self.nodes), *words)
 
     # --- looking ---
 
-    @property
-    def project(self) -> ComposeProject:
-        """What the compose file says."""
-        return load(find(self.directory / "compose.yml", {}), self.directory.name)
-
-    @property
-    def output(self) -> Path:
-        """The shared file."""
-        return self.directory / "shared_data" / "output.txt"
-
-    def data(self) -> bytes:
+    def data(self):
         """What is in it now."""
         return self.output.read_bytes() if self.output.exists() else b""
 
-    def seen(self, name: str) -> Observed:
+    def seen(self, name):
         """A service as the engine finds it."""
         return next(one for one in self.engine.observe(self.project) if one.service == name)
 
-    def pid(self, node: int) -> int:
+    def pid(self, node):
         """The pid of a node."""
         pid = self.seen(f"cluster_sync_{node + 1}").pid
         assert pid is not None
         return pid
 
-    def status(self, node: int) -> dict[str, Any]:
+    def status(self, node):
         """The status of a node; empty if it does not respond."""
         directory = self.directory / ".votesync" / "data" / f"cluster_sync_{node + 1}"
         try:
@@ -106,11 +75,11 @@ class Cluster:
         except (OSError, ValueError):
             return {}
 
-    def leader(self) -> int:
+    def leader(self):
         """The node that leads now."""
-        found: list[int] = []
+        found = []
 
-        def look() -> bool:
+        def look():
             found[:] = [
                 node for node in range(self.nodes) if (said := self.status(node)).get("role") == "leader" and said["healthy"]
             ]
@@ -119,79 +88,79 @@ class Cluster:
         until(look, "one node leads")
         return found[0]
 
-    def has_caught_up(self, node: int) -> bool:
+    def has_caught_up(self, node):
         """Whether a node follows a leader and has decided what the leader has, or leads itself."""
         own = self.status(node)
         if not own.get("healthy") or own.get("leader") is None:
             return False
         return bool(own["decided"] >= self.status(own["leader"]).get("decided", sys.maxsize))
 
-    def events(self, node: int, kind: str) -> list[dict[str, Any]]:
+    def events(self, node, kind):
         """A node's vote events of one kind."""
         lines = self.engine.logs(self.project, [f"cluster_sync_{node + 1}"], follow=False, since=None)
         found = (votelog.decode(line.line) for line in lines)
         return [event for event in found if event is not None and event["event"] == kind]
 
-    def processes(self) -> list[int]:
+    def processes(self):
         """The pids of all that runs for this project, its supervisors too, as /proc knows it."""
         return processes_of(self.directory)
 
     # --- load ---
 
-    def start_clients(self) -> None:
+    def start_clients(self):
         """Have every client send, and wait until each is served."""
         for client in self.project.clients:
             self.engine.start(self.project, client.name)
         self.engine.close()
         self.await_service()
 
-    def await_service(self, *clients: int) -> None:
+    def await_service(self, *clients):
         """Wait until these clients (or all) have sent a message after this call and been told that it is written."""
         histories = [self.history(client) for client in clients or range(self.nodes)]
         sizes = {history: history.stat().st_size if history.exists() else 0 for history in histories}
         until(lambda: all(_is_served(history, size) for history, size in sizes.items()), "the clients are served")
 
-    def stop_clients(self) -> None:
+    def stop_clients(self):
         """Stop the load, wherever it is, and wait until all nodes have the same and all of it is in the file."""
         for client in self.project.clients:
             self.engine.stop(self.project, client.name)
         until(self._is_at_rest, "all nodes have the same, and it is written")
 
-    def history(self, client: int) -> Path:
+    def history(self, client):
         """What a client wrote down of its messages."""
         return self.directory / "shared_data" / "history" / f"client_{client + 1}.jsonl"
 
-    def _is_at_rest(self) -> bool:
+    def _is_at_rest(self):
         told = [self.status(node) for node in range(self.nodes)]
         if not all(said.get("healthy") for said in told):
             return False
         decided = told[0]["decided"]
         return {(said["last"], said["decided"], said["written"]) for said in told} == {(decided, decided, len(self.data()))}
 
-    def await_clients(self) -> None:
+    def await_clients(self):
         """`votesync wait`: every client has ended with 0."""
         self.cli("wait", "--timeout", str(LIMIT))
 
     # --- harm ---
 
-    def kill(self, *nodes: int) -> None:
+    def kill(self, *nodes):
         """SIGKILL, all of them within a few milliseconds."""
         for node in nodes:
             self.engine.kill(self.project, f"cluster_sync_{node + 1}")
         for node in nodes:
             assert self.seen(f"cluster_sync_{node + 1}").exit_code == 137
 
-    def revive(self, *nodes: int) -> None:
+    def revive(self, *nodes):
         """Start nodes again and wait until they have caught up."""
         for node in nodes:
             self.engine.start(self.project, f"cluster_sync_{node + 1}")
         self.engine.close()
         for node in nodes:
-            until(lambda node=node: self.has_caught_up(node), f"node {node} catches up")  # type: ignore[misc]  # lambda's default
+            until(lambda node=node: self.has_caught_up(node), f"node {node} catches up")
 
     # --- judging ---
 
-    def judge(self) -> None:
+    def judge(self):
         """Verify the file against the clients' histories, with `verify` and with independent code."""
         histories = sorted((self.directory / "shared_data" / "history").glob("*.jsonl"))
         report = check(self.output, Evidence(read_histories(histories)))
@@ -201,8 +170,8 @@ class Cluster:
         assert {rule: verdicts[rule] for rule in rules} == dict.fromkeys(rules, Status.PASS), text_of(report.page)
         self._judge_plainly(histories)
 
-    def _judge_plainly(self, histories: list[Path]) -> None:
-        in_file: dict[str, list[int]] = {}
+    def _judge_plainly(self, histories):
+        in_file = {}
         for match in _BLOCK.finditer(self.data()):
             in_file.setdefault(match[2].decode(), []).append(int(match[4]))
         for session, numbers in in_file.items():
@@ -215,41 +184,41 @@ class Cluster:
             assert max(acked) <= len(in_file[session]), f"all acknowledged messages of session {session} are there"
 
 
-def processes_of(directory: Path) -> list[int]:
+def processes_of(directory):
     """The pids of all that the local engine runs for the projects below a directory, as /proc knows them."""
     mark = f"VOTESYNC_LOCAL={directory.resolve()}/".encode()
     return [pid for pid in map(int, filter(str.isdigit, os.listdir("/proc"))) if mark in _environ(pid)]
 
 
-def use_own_ports(file: Path) -> None:
+def use_own_ports(file):
     """Change a compose file to ports at which no other cluster starts; one could take the port of a node that is down."""
-    ports: defaultdict[str, int] = defaultdict(free_port)
+    ports = defaultdict(free_port)
     file.write_text(re.sub(r'(?<=[:"])[56]0\d\d\b', lambda found: str(ports[found[0]]), file.read_text()))
 
 
 class Watcher:
     """Reads the shared file all the time; each reading must begin with the one before it (promise 7)."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path):
         self.readings = 0
-        self.wrong: list[str] = []
+        self.wrong = []
         self.last = b""
         self._path = path
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, daemon=True)
         self._thread.start()
 
-    def check(self) -> None:
+    def check(self):
         """Nothing was ever removed, and the file was really read."""
         assert self.wrong == []
         assert self.last
 
-    def close(self) -> None:
+    def close(self):
         """Look no more."""
         self._stop.set()
         self._thread.join()
 
-    def _watch(self) -> None:
+    def _watch(self):
         while not self._stop.wait(0.03):
             if not self._path.exists():
                 continue
@@ -261,7 +230,7 @@ class Watcher:
             self.last = now
 
 
-def _is_served(history: Path, size: int) -> bool:
+def _is_served(history, size):
     """Whether a message was sent and acknowledged after the history had this size."""
     if not history.exists():
         return False
@@ -272,7 +241,7 @@ def _is_served(history: Path, size: int) -> bool:
     return any(event["seq"] in invoked for event in events if event["event"] == "ok")
 
 
-def _environ(pid: int) -> bytes:
+def _environ(pid):
     try:
         if Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in {b"Z", b"X"}:
             return b""
@@ -281,7 +250,7 @@ def _environ(pid: int) -> bytes:
         return b""
 
 
-def end(process: subprocess.Popen[str], number: signal.Signals) -> int:
+def end(process, number):
     """Send a signal and wait for the end; the exit code."""
     process.send_signal(number)
     return process.wait(LIMIT)

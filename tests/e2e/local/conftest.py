@@ -1,23 +1,16 @@
 """Clusters for the tests on the local engine; leftover processes are stopped, which is checked."""
 
-from __future__ import annotations
-
-from collections.abc import Callable, Iterator
-from pathlib import Path
-
 import pytest
 
 from tests.e2e.local.cluster import Cluster, Watcher, use_own_ports
 
-Maker = Callable[[str, int], Cluster]
-
 
 @pytest.fixture
-def make_cluster(tmp_path: Path) -> Iterator[Maker]:
+def make_cluster(tmp_path):
     """Clusters of one test: name, number of nodes."""
-    made: list[Cluster] = []
+    made = []
 
-    def make(name: str, nodes: int) -> Cluster:
+    def make(name, nodes):
         made.append(Cluster(tmp_path / name, nodes))
         return made[-1]
 
@@ -28,7 +21,7 @@ def make_cluster(tmp_path: Path) -> Iterator[Maker]:
 
 
 @pytest.fixture(scope="module")
-def five(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def five(tmp_path_factory):
     """Five nodes and five clients that send without end, for all tests of a module; each leaves every node running."""
     cluster = Cluster(tmp_path_factory.mktemp("local") / "five", 5)
     cluster.cli("generate", "--nodes", "5", "--messages", "1000000", "--rate", "50", "--in-flight", "8")
@@ -40,7 +33,7 @@ def five(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def busy(five: Cluster) -> Iterator[Cluster]:
+def busy(five):
     """The same under load and with the shared file watched for as long as the test lasts, and then judged."""
     five.start_clients()
     watcher = Watcher(five.output)

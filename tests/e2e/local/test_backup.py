@@ -1,9 +1,5 @@
 """docs/BACKUP.md is correct: its commands work in their order on a cluster that clients write to."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
 from tests.e2e.local.tour import ROOT, Shell, blocks, form
@@ -14,7 +10,7 @@ NOWHERE = "unix:///nowhere/docker.sock"
 
 @pytest.mark.long
 @pytest.mark.parametrize("copies", ["", "--copies"])
-def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path: Path, copies: str) -> None:
+def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path, copies):
     shell = Shell(tmp_path, "lab")
     try:
         shell.run(f"export DOCKER_HOST={NOWHERE}; votesync up --nodes 3 --messages 100000 --rate 200 {copies}")

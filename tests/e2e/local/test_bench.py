@@ -1,17 +1,14 @@
 """`bench` on the local engine: it counts only messages in the file, and survives the death of a node."""
 
-from __future__ import annotations
-
 import json
 import re
 
 import pytest
 
-from tests.e2e.local.cluster import Cluster
 from tests.waiting import LIMIT, until
 
 
-def test_messages_counted_by_bench_are_in_the_file(five: Cluster) -> None:
+def test_messages_counted_by_bench_are_in_the_file(five):
     said = json.loads(five.cli("bench", "--for", "0.5", "--clients", "7", "--in-flight", "8", "--json").stdout)
     assert (said["clients"], said["nodes"], said["unknown"]) == (7, 5, 0)
     written = re.findall(rf"client {said['name']}\.\d+ time: \d+ - message: \d{{16}}\n".encode(), five.data())
@@ -21,7 +18,7 @@ def test_messages_counted_by_bench_are_in_the_file(five: Cluster) -> None:
 
 
 @pytest.mark.long
-def test_bench_continues_after_a_node_dies_and_reports_it(five: Cluster) -> None:
+def test_bench_continues_after_a_node_dies_and_reports_it(five):
     before = five.data().count(b": client bench-")
     process = five.begin("bench", "--for", "3s", "--clients", "5", "--in-flight", "4")
     until(lambda: five.data().count(b": client bench-") > before, "the load has begun")
@@ -31,10 +28,10 @@ def test_bench_continues_after_a_node_dies_and_reports_it(five: Cluster) -> None
     five.revive(3)
 
 
-def test_an_invalid_bench_option_is_a_usage_error(five: Cluster) -> None:
+def test_an_invalid_bench_option_is_a_usage_error(five):
     assert "--in-flight" in five.cli("bench", "--in-flight", "0", code=2).stderr
 
 
-def test_without_nodes_bench_suggests_up(five: Cluster) -> None:
+def test_without_nodes_bench_suggests_up(five):
     five.cli("down")
     assert "votesync up" in five.cli("bench", code=1).stderr

@@ -1,16 +1,12 @@
 """`votesync chaos` on the local engine: the three verdicts, and what it leaves behind."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
 
-from tests.e2e.local.conftest import Maker
-
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])
-def test_a_run_passes_and_records_its_faults(make_cluster: Maker, seconds: int) -> None:
+def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     cluster = make_cluster("chaos", 5)
     done = cluster.cli("chaos", "--engine", "local", "--seed", "11", "--for", f"{seconds}s")
     assert done.stdout.splitlines()[-1].startswith("PASS: seed 11")
@@ -24,7 +20,7 @@ def test_a_run_passes_and_records_its_faults(make_cluster: Maker, seconds: int) 
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
 
 
-def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster: Maker) -> None:
+def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster):
     cluster = make_cluster("liar", 3)
     cluster.up("--messages", "20", "--faults")
     cluster.await_clients()
@@ -42,7 +38,7 @@ def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster: Maker) -> No
     assert done.stdout.splitlines()[-1].startswith("FAIL: seed 2")
 
 
-def test_without_load_the_verdict_is_inconclusive(make_cluster: Maker) -> None:
+def test_without_load_the_verdict_is_inconclusive(make_cluster):
     cluster = make_cluster("idle", 3)
     cluster.up("--messages", "0", "--faults")
     done = cluster.cli("chaos", "--seed", "2", "--for", "3s", "--json", code=3)
@@ -51,7 +47,7 @@ def test_without_load_the_verdict_is_inconclusive(make_cluster: Maker) -> None:
     assert any("no client sent anything" in doubt for doubt in verdict["doubts"])
 
 
-def test_without_fault_injection_chaos_stops_and_dry_run_shows_the_schedule(make_cluster: Maker) -> None:
+def test_without_fault_injection_chaos_stops_and_dry_run_shows_the_schedule(make_cluster):
     cluster = make_cluster("sound", 3)
     cluster.up("--messages", "5", "--no-faults")
     assert "Fault injection is off" in cluster.cli("chaos", "--for", "2s", code=1).stderr

@@ -1,7 +1,5 @@
 """`Cluster`, which programs and tests use: a cluster in a `with` block."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys
@@ -15,7 +13,7 @@ from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed, TimedOut
 
 
-def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path: Path) -> None:
+def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
     with Cluster(nodes=3, directory=tmp_path) as cluster:
         assert cluster.send("hello", node=1)["seq"] == 1
         with cluster.load(clients=4, messages=None) as load:
@@ -34,7 +32,7 @@ def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path: Path) -> None:
     assert "  rate: 0.0\n" in (tmp_path / "compose.yml").read_text("utf-8"), "clients of a program need not be watched"
 
 
-def test_what_nobody_acknowledges_is_an_error() -> None:
+def test_what_nobody_acknowledges_is_an_error():
     with Cluster(nodes=2) as cluster:
         cluster.fault("partition 0/1")
         with pytest.raises(CommandFailed, match="not acknowledged"):
@@ -49,7 +47,7 @@ def test_what_nobody_acknowledges_is_an_error() -> None:
     assert not cluster.directory.exists()
 
 
-def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own() -> None:
+def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own():
     with Cluster(nodes=1) as cluster:
         with cluster.load(clients=2, messages=20) as one, cluster.load(clients=2, messages=20) as other:
             pass
@@ -57,13 +55,13 @@ def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own() -> None:
         assert cluster.verify().sessions == 4
 
 
-def test_the_example_of_the_docs_runs(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_example_of_the_docs_runs(capsys):
     page = (Path(__file__).resolve().parents[3] / "docs" / "PYTHON.md").read_text("utf-8")
     exec(page.partition("```python\n")[2].partition("```")[0], {})
     assert "output.txt passes " in capsys.readouterr().out
 
 
-def test_a_program_that_is_killed_leaves_no_cluster_behind(tmp_path: Path) -> None:
+def test_a_program_that_is_killed_leaves_no_cluster_behind(tmp_path):
     program = f"""
 import os, pathlib, signal, votesync_cli
 with votesync_cli.Cluster(nodes=1, directory=pathlib.Path({str(tmp_path)!r})) as cluster:

@@ -1,7 +1,5 @@
 """`votesync compare` on real clusters."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
@@ -14,7 +12,7 @@ from votesync_cli.lab.compare.measure import measure
 EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
 
 
-def test_the_cost_of_an_entry_is_what_theory_says() -> None:
+def test_the_cost_of_an_entry_is_what_theory_says():
     _, node = contenders([str(EXAMPLES / "ricart_agrawala.py")])
     cost = measure(node, 3, 20)
     assert cost.entries == 60
@@ -24,7 +22,7 @@ def test_the_cost_of_an_entry_is_what_theory_says() -> None:
 
 
 @pytest.mark.long
-def test_a_comparison_is_one_table(tmp_path: Path) -> None:
+def test_a_comparison_is_one_table(tmp_path):
     naive = str(EXAMPLES / "naive.py")
     done = votesync(tmp_path, "compare", naive, "--messages", "20", "--scenario", "dead-node", "--html", "page.html", "--json")
     own, other = map(json.loads, done.stdout.splitlines())

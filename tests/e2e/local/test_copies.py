@@ -1,15 +1,12 @@
 """A cluster with a copy of the file on each node, through the command line."""
 
-from __future__ import annotations
-
 import json
 import shutil
 
-from tests.e2e.local.conftest import Maker
 from tests.waiting import until
 
 
-def test_a_cluster_with_copies_is_used_judged_and_repaired_like_any_other(make_cluster: Maker) -> None:
+def test_a_cluster_with_copies_is_used_judged_and_repaired_like_any_other(make_cluster):
     cluster = make_cluster("copies", 3)
     cluster.up("--copies", "--messages", "20")
     cluster.await_clients()

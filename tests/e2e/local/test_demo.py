@@ -1,7 +1,5 @@
 """`votesync demo` and `make demo`, as a teacher and a new user run them, on the local engine."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re
@@ -9,7 +7,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -22,7 +19,7 @@ COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
-def demo(*words: str, code: int = 0) -> str:
+def demo(*words, code=0):
     """Run it to its end; what it says."""
     done = subprocess.run([*COMMAND, *words], env=ENVIRONMENT, capture_output=True, text=True, timeout=300, check=False)
     said = done.stdout + done.stderr
@@ -31,7 +28,7 @@ def demo(*words: str, code: int = 0) -> str:
     return said
 
 
-def place_of(said: str) -> Path:
+def place_of(said):
     """The directory that a demo had for itself."""
     found = re.search(r"(demo-\w+): 5 nodes", said)
     assert found is not None, said
@@ -41,7 +38,7 @@ def place_of(said: str) -> Path:
 @pytest.mark.parametrize(
     "name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in SCENARIOS]
 )
-def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name: str) -> None:
+def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
     said = demo(name)
     assert " 11 rules (" in said
     assert "FAIL" not in said.replace("would be a FAIL", "")
@@ -50,7 +47,7 @@ def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name: str) -> None:
     assert processes_of(place) == []
 
 
-def on_terminal(words: Sequence[str]) -> tuple[int, int]:
+def on_terminal(words):
     """Start it on a terminal of its own; its pid and our end of the terminal."""
     pid, terminal = pty.fork()
     if pid == 0:
@@ -58,7 +55,7 @@ def on_terminal(words: Sequence[str]) -> tuple[int, int]:
     return pid, terminal
 
 
-def read_until(terminal: int, text: str) -> str:
+def read_until(terminal, text):
     """Read what stands on the terminal until it has this text."""
     seen = ""
     while text not in seen:
@@ -66,7 +63,7 @@ def read_until(terminal: int, text: str) -> str:
     return seen
 
 
-def test_on_a_terminal_nothing_begins_before_enter_is_pressed() -> None:
+def test_on_a_terminal_nothing_begins_before_enter_is_pressed():
     pid, terminal = on_terminal(["vote"])
     read_until(terminal, "--election-max 2500")
     os.write(terminal, b"\x03")
@@ -76,7 +73,7 @@ def test_on_a_terminal_nothing_begins_before_enter_is_pressed() -> None:
 
 
 @pytest.mark.long
-def test_a_terminal_that_is_closed_takes_the_cluster_with_it() -> None:
+def test_a_terminal_that_is_closed_takes_the_cluster_with_it():
     pid, terminal = on_terminal(["vote"])
     read_until(terminal, "--election-max 2500")
     os.write(terminal, b"\n")
@@ -90,11 +87,10 @@ def test_a_terminal_that_is_closed_takes_the_cluster_with_it() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "2 of 5", "Killed node"])
-def test_ctrl_c_takes_the_cluster_with_it(tmp_path: Path, moment: str) -> None:
+def test_ctrl_c_takes_the_cluster_with_it(tmp_path, moment):
     cluster = Cluster(tmp_path / "interrupted", 5)
     command = [*COMMAND, "dead-leader", "--directory", str(cluster.directory)]
     with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-        assert process.stdout is not None
         while moment not in process.stdout.readline():
             assert process.poll() is None
         process.send_signal(signal.SIGINT)
@@ -105,13 +101,12 @@ def test_ctrl_c_takes_the_cluster_with_it(tmp_path: Path, moment: str) -> None:
 
 
 @pytest.mark.long
-def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path: Path) -> None:
+def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path):
     cluster = Cluster(tmp_path / "broken", 5)
     with cluster.begin("demo", "vote", "--directory", ".") as process:
         until(lambda: len(cluster.data()) > 1000, "messages are written")
         with cluster.output.open("r+b") as file:
             file.write(b"somebody else was here")
-        assert process.stderr is not None
         said = process.stderr.read()
         assert process.wait(LIMIT) == 1
     assert "The demo cannot go on: `votesync verify` ended with exit code 1." in said
@@ -119,7 +114,7 @@ def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path: Path)
 
 
 @pytest.mark.long
-def test_make_demo_keeps_its_result_and_what_was_there(tmp_path: Path) -> None:
+def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
     directory = tmp_path / "a demo"
     directory.mkdir()
     (directory / "letter.txt").write_text("keep me", "utf-8")
@@ -141,7 +136,7 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_what_the_demo_says_to_try_next_works_as_it_is(tmp_path: Path) -> None:
+def test_what_the_demo_says_to_try_next_works_as_it_is(tmp_path):
     """Pasted into a shell, in a directory with a space."""
     directory = tmp_path / "a demo"
     said = demo("retry", "--directory", str(directory))
@@ -158,12 +153,10 @@ def test_what_the_demo_says_to_try_next_works_as_it_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_demo_leaves_nothing_running_when_its_reader_goes_away(tmp_path: Path) -> None:
+def test_the_demo_leaves_nothing_running_when_its_reader_goes_away(tmp_path):
     cluster = Cluster(tmp_path / "cut", 5)
     command = [*COMMAND, "vote", "--directory", str(cluster.directory)]
     with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
-        assert process.stderr is not None
         while "$ votesync send" not in process.stdout.readline():
             pass
         process.stdout.close()
@@ -173,7 +166,7 @@ def test_the_demo_leaves_nothing_running_when_its_reader_goes_away(tmp_path: Pat
 
 
 @pytest.mark.long
-def test_the_demo_leaves_a_cluster_alone_that_is_running_already(tmp_path: Path) -> None:
+def test_the_demo_leaves_a_cluster_alone_that_is_running_already(tmp_path):
     cluster = Cluster(tmp_path / "mine", 1)
     cluster.up("--messages", "0")
     cluster.cli("wait")

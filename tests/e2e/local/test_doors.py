@@ -1,19 +1,15 @@
 """Certificates, tokens and `access` on a real cluster: who gets in, and what a client on another machine needs."""
 
-from __future__ import annotations
-
 import json
 import socket
-from pathlib import Path
 
 import pytest
 
 from node_runtime.protocol.config import parse_peers
-from tests.e2e.local.conftest import Maker
 from tests.waiting import until
 
 
-def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refused(make_cluster: Maker, tmp_path: Path) -> None:
+def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refused(make_cluster, tmp_path):
     cluster = make_cluster("doors", 3)
     cluster.up("--messages", "20", "--tls")
     access = tmp_path / "team.votesync"
@@ -43,7 +39,7 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
     cluster.cli("verify")
 
 
-def test_a_wrong_token_is_refused_at_once_with_a_reason(make_cluster: Maker, tmp_path: Path) -> None:
+def test_a_wrong_token_is_refused_at_once_with_a_reason(make_cluster, tmp_path):
     cluster = make_cluster("token", 1)
     cluster.up("--clients", "0", "--tls")
     said = json.loads(cluster.cli("access").stdout)
@@ -54,7 +50,7 @@ def test_a_wrong_token_is_refused_at_once_with_a_reason(make_cluster: Maker, tmp
 
 
 @pytest.mark.parametrize("words", [("--insecure",), ("--tls", "--no-insecure")])
-def test_an_insecure_cluster_is_called_so(make_cluster: Maker, tmp_path: Path, words: tuple[str, ...]) -> None:
+def test_an_insecure_cluster_is_called_so(make_cluster, tmp_path, words):
     cluster = make_cluster("open", 1)
     cluster.up("--clients", "0", "--listen", "0.0.0.0", "--publish", str(5900 + len(words)), *words)
     for verb in ("up", "status"):

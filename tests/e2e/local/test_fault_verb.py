@@ -1,21 +1,16 @@
 """`votesync fault` against real nodes: faults take effect, a majority keeps working, and faults expire."""
 
-from __future__ import annotations
-
 import json
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from node_runtime.client.history import read_events
 from tests.e2e.local.cluster import Cluster
-from tests.e2e.local.conftest import Maker
 from tests.waiting import until
 
 
 @pytest.fixture(scope="module")
-def shared_faulty(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def shared_faulty(tmp_path_factory):
     """The cluster of `faulty`."""
     cluster = Cluster(tmp_path_factory.mktemp("local") / "faulty", 5)
     cluster.up("--faults", "--messages", "100000", "--rate", "40")
@@ -25,19 +20,19 @@ def shared_faulty(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]
 
 
 @pytest.fixture
-def faulty(shared_faulty: Cluster) -> Cluster:
+def faulty(shared_faulty):
     """Five nodes that take faults and are well, under a light load for as long as a test may last."""
     shared_faulty.cli("fault", "heal")
     until(lambda: unwell(shared_faulty, set()), "all are well")
     return shared_faulty
 
 
-def unwell(cluster: Cluster, nodes: set[int]) -> bool:
+def unwell(cluster, nodes):
     """Whether exactly these nodes report that they cannot decide anything."""
     return {node for node in range(5) if cluster.status(node).get("healthy") is not True} == nodes
 
 
-def test_a_partition_stops_the_minority_and_shows_in_status(faulty: Cluster) -> None:
+def test_a_partition_stops_the_minority_and_shows_in_status(faulty):
     done = faulty.cli("fault", "partition", "0,1/2,3,4", "--for", "1h")
     assert done.stdout.splitlines() == [
         "Partitioned the cluster for 3600 s:",
@@ -53,7 +48,7 @@ def test_a_partition_stops_the_minority_and_shows_in_status(faulty: Cluster) -> 
     assert all(0 < row["left_ms"] <= 3_600_000 for row in rows)
 
 
-def test_a_fault_expires_and_is_in_the_vote_log(faulty: Cluster) -> None:
+def test_a_fault_expires_and_is_in_the_vote_log(faulty):
     faulty.cli("fault", "partition", "0,1/2,3,4", "--for", "1s")
     until(lambda: faulty.cli("fault", "list").stdout == "No active faults.\n", "it ends by itself")
     until(lambda: unwell(faulty, set()), "all are well")
@@ -62,7 +57,7 @@ def test_a_fault_expires_and_is_in_the_vote_log(faulty: Cluster) -> None:
         assert faulty.events(node, "heal")[-1]["fault"] == "cut"
 
 
-def test_a_partition_outlasts_restarts_until_it_is_healed(faulty: Cluster) -> None:
+def test_a_partition_outlasts_restarts_until_it_is_healed(faulty):
     faulty.cli("fault", "partition", "0,1/2,3,4")
     for node in (0, 3):
         faulty.kill(node)
@@ -77,7 +72,7 @@ def test_a_partition_outlasts_restarts_until_it_is_healed(faulty: Cluster) -> No
     assert faulty.cli("fault", "list").stdout == "No active faults.\n"
 
 
-def test_a_leader_cut_off_in_one_direction_is_replaced(faulty: Cluster) -> None:
+def test_a_leader_cut_off_in_one_direction_is_replaced(faulty):
     leader = faulty.leader()
     others = ",".join(str(node) for node in range(5) if node != leader)
     faulty.cli("fault", "cut", f"leader->{others}")
@@ -86,7 +81,7 @@ def test_a_leader_cut_off_in_one_direction_is_replaced(faulty: Cluster) -> None:
     until(lambda: unwell(faulty, set()), "all are well")
 
 
-def test_a_leader_that_cannot_sync_the_file_goes_on(faulty: Cluster) -> None:
+def test_a_leader_that_cannot_sync_the_file_goes_on(faulty):
     leader = faulty.leader()
     faulty.cli("fault", "eio", str(leader))
     until(lambda: "errno 5" in str(faulty.status(leader).get("file_error")), "it notices")
@@ -96,10 +91,10 @@ def test_a_leader_that_cannot_sync_the_file_goes_on(faulty: Cluster) -> None:
     until(lambda: not faulty.status(faulty.leader()).get("file_error"), "the leader has a sound disk")
 
 
-def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty: Cluster) -> None:
+def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty):
     history = faulty.history(2)
 
-    def last() -> int | None:
+    def last():
         """Where the last message of node 2's client was sent."""
         events = read_events(history.read_bytes().splitlines(keepends=True)) if history.exists() else ()
         return next((event["node"] for event in reversed(list(events)) if event["event"] == "invoke"), None)
@@ -111,7 +106,7 @@ def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty: Clust
     until(lambda: last() == 2, "it has returned")
 
 
-def test_bad_links_slow_the_cluster_down_without_harm(faulty: Cluster) -> None:
+def test_bad_links_slow_the_cluster_down_without_harm(faulty):
     for words in (
         "delay all 5ms±4ms",
         "drop all 5%",
@@ -134,7 +129,7 @@ def test_bad_links_slow_the_cluster_down_without_harm(faulty: Cluster) -> None:
     assert "FAIL" not in report.stdout
 
 
-def test_without_fault_injection_the_command_fails_without_effect(make_cluster: Maker) -> None:
+def test_without_fault_injection_the_command_fails_without_effect(make_cluster):
     cluster = make_cluster("sound", 3)
     cluster.up("--messages", "5", "--no-faults")
     refused = cluster.cli("fault", "drop", "0", "10%", code=1)
@@ -143,7 +138,7 @@ def test_without_fault_injection_the_command_fails_without_effect(make_cluster: 
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
 
 
-def test_a_stopped_node_is_reported(make_cluster: Maker) -> None:
+def test_a_stopped_node_is_reported(make_cluster):
     cluster = make_cluster("three", 3)
     cluster.up("--messages", "5", "--faults")
     cluster.kill(2)
@@ -151,7 +146,7 @@ def test_a_stopped_node_is_reported(make_cluster: Maker) -> None:
     assert done.stdout == "Injected dup 50 % on every link.\nSkipped node 2: not running.\n"
 
 
-def test_a_link_broken_by_the_shell_is_explained(tmp_path: Path) -> None:
+def test_a_link_broken_by_the_shell_is_explained(tmp_path):
     cluster = Cluster(tmp_path / "none", 3)
     cluster.cli("generate", "--nodes", "3")
     refused = cluster.cli("fault", "cut", "1-", "--engine", "local", code=2)

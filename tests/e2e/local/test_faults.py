@@ -1,20 +1,17 @@
 """Faults in five nodes under load: the file stays correct, and the clients are served."""
 
-from __future__ import annotations
-
 import os
 import signal
 
 import pytest
 
 from node_runtime.client.history import read_events
-from tests.e2e.local.cluster import Cluster
 from tests.long import mostly_long
 from tests.waiting import until
 
 
 @pytest.mark.parametrize("victim", mostly_long(["leader", "follower"], keep=1))
-def test_any_node_may_be_killed_and_recovers(busy: Cluster, victim: str) -> None:
+def test_any_node_may_be_killed_and_recovers(busy, victim):
     leader = busy.leader()
     chosen = leader if victim == "leader" else (leader + 1) % 5
     busy.kill(chosen)
@@ -22,7 +19,7 @@ def test_any_node_may_be_killed_and_recovers(busy: Cluster, victim: str) -> None
     busy.revive(chosen)
 
 
-def test_any_two_nodes_may_be_killed_including_the_leader(busy: Cluster) -> None:
+def test_any_two_nodes_may_be_killed_including_the_leader(busy):
     leader = busy.leader()
     victims = leader, (leader + 2) % 5
     busy.kill(*victims)
@@ -30,7 +27,7 @@ def test_any_two_nodes_may_be_killed_including_the_leader(busy: Cluster) -> None
     busy.revive(*victims)
 
 
-def test_without_a_majority_nothing_is_decided(busy: Cluster) -> None:
+def test_without_a_majority_nothing_is_decided(busy):
     leader = busy.leader()
     victims = [leader, (leader + 1) % 5, (leader + 2) % 5]
     busy.kill(*victims)
@@ -41,7 +38,7 @@ def test_without_a_majority_nothing_is_decided(busy: Cluster) -> None:
     busy.revive(*victims[1:])
 
 
-def test_a_client_fails_over_to_another_node(busy: Cluster) -> None:
+def test_a_client_fails_over_to_another_node(busy):
     history = busy.history(0)
     before = history.stat().st_size
     busy.kill(0)
@@ -53,7 +50,7 @@ def test_a_client_fails_over_to_another_node(busy: Cluster) -> None:
     busy.revive(0)
 
 
-def test_a_paused_writer_is_skipped_and_harmless_when_it_wakes_up(busy: Cluster) -> None:
+def test_a_paused_writer_is_skipped_and_harmless_when_it_wakes_up(busy):
     leader = busy.leader()
     writer = (leader + 1) % 5
     for _ in range(30):  # whether it holds a turn in the moment that it stops is chance
@@ -70,7 +67,7 @@ def test_a_paused_writer_is_skipped_and_harmless_when_it_wakes_up(busy: Cluster)
     pytest.fail("in 30 times it never held a turn")
 
 
-def test_a_paused_leader_is_replaced_and_steps_down_when_it_wakes_up(busy: Cluster) -> None:
+def test_a_paused_leader_is_replaced_and_steps_down_when_it_wakes_up(busy):
     leader = busy.leader()
     busy.cli("pause", str(leader))
     others = [node for node in range(5) if node != leader]
@@ -81,7 +78,7 @@ def test_a_paused_leader_is_replaced_and_steps_down_when_it_wakes_up(busy: Clust
 
 
 @pytest.mark.parametrize("harm", mostly_long(["none", "torn", "half", "gone"], keep=1))
-def test_all_nodes_may_be_killed_and_the_file_is_repaired(five: Cluster, harm: str) -> None:
+def test_all_nodes_may_be_killed_and_the_file_is_repaired(five, harm):
     five.start_clients()
     for pid in [five.pid(node) for node in range(5)]:
         os.kill(pid, signal.SIGKILL)
@@ -99,11 +96,11 @@ def test_all_nodes_may_be_killed_and_the_file_is_repaired(five: Cluster, harm: s
     five.judge()
 
 
-def _stalls(cluster: Cluster, leader: int, writer: int) -> int:
+def _stalls(cluster, leader, writer):
     return sum(event["writer"] == writer for event in cluster.events(leader, "timeout"))
 
 
-def _highest_offset(cluster: Cluster) -> int:
+def _highest_offset(cluster):
     """Where the last acknowledged block begins."""
     highest = 0
     for client in range(cluster.nodes):

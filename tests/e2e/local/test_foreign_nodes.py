@@ -1,10 +1,7 @@
 """Nodes that are not votesync's own: the verbs work on them as far as they keep the contract of docs/NODES.md."""
 
-from __future__ import annotations
-
 import json
 import sys
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -18,11 +15,11 @@ from votesync_cli.errors import CommandFailed
 EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
 
 
-def command(name: str) -> str:
+def command(name):
     return f"'{sys.executable}' '{EXAMPLES / name}.py'"
 
 
-def test_a_foreign_node_writes_what_its_clients_send(tmp_path: Path) -> None:
+def test_a_foreign_node_writes_what_its_clients_send(tmp_path):
     with Cluster(nodes=3, directory=tmp_path, node=command("central_lock")) as cluster:
         assert cluster.send("hello", node=1)["seq"] == 1
         with cluster.load(clients=3, messages=20) as load:
@@ -36,7 +33,7 @@ def test_a_foreign_node_writes_what_its_clients_send(tmp_path: Path) -> None:
         assert {verdict.rule for verdict in report.unchecked} == {"one-writer", "majority", "agreement"}
 
 
-def test_links_are_cut_between_foreign_nodes() -> None:
+def test_links_are_cut_between_foreign_nodes():
     with Cluster(nodes=3, node=command("central_lock")) as cluster:
         cluster.fault("partition 0/1,2")
         cluster.send("the coordinator needs nobody", node=0)
@@ -50,7 +47,7 @@ def test_links_are_cut_between_foreign_nodes() -> None:
 
 
 @pytest.fixture
-def running(tmp_path: Path) -> Iterator[Path]:
+def running(tmp_path):
     """The directory of a cluster of nodes that say no more than they have to."""
     run = partial(votesync, tmp_path)
     run("--engine", "local", "up", "-N", "3", "--clients", "1", "--messages", "5", "--node", command("central_lock"))
@@ -58,7 +55,7 @@ def running(tmp_path: Path) -> Iterator[Path]:
     run("down", code=None)
 
 
-def test_the_verbs_work_as_far_as_the_nodes_tell(running: Path) -> None:
+def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     run = partial(votesync, running)
     assert "led by" not in run("up").stdout
     run("wait")
@@ -83,16 +80,16 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running: Path) -> None:
 
 
 @pytest.mark.long
-def test_chaos_needs_no_leader(running: Path) -> None:
+def test_chaos_needs_no_leader(running):
     told = votesync(running, "chaos", "--for", "5s", "--seed", "1", "--kinds", "kill,pause,partition,delay", code=None)
     assert "there is no leader" not in told.stderr
 
 
-def rows(text: str) -> list[dict[str, object]]:
+def rows(text):
     return [json.loads(line) for line in text.splitlines()]
 
 
-def test_votesync_s_own_node_runs_behind_links_too() -> None:
+def test_votesync_s_own_node_runs_behind_links_too():
     with Cluster(nodes=3, node="python -m node_runtime node") as cluster:
         with cluster.load(clients=3, messages=None) as load:
             cluster.fault("drop 20%", seed=1)

@@ -1,15 +1,12 @@
 """Clusters of every size start, work, and leave nothing behind."""
 
-from __future__ import annotations
-
 import pytest
 
-from tests.e2e.local.conftest import Maker
 from tests.long import mostly_long
 
 
 @pytest.mark.parametrize("nodes", mostly_long([1, 2, 3, 5, 7, 9], keep=2))
-def test_a_cluster_of_any_size_works(make_cluster: Maker, nodes: int) -> None:
+def test_a_cluster_of_any_size_works(make_cluster, nodes):
     cluster = make_cluster(f"size{nodes}", nodes)
     cluster.up("--messages", "10")
     assert len(cluster.processes()) >= 2 * nodes, "every node, and its supervisor"

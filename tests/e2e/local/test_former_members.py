@@ -1,7 +1,5 @@
 """What a key opens that a node had which is no member any more: a program that has it knocks at the others' doors."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from pathlib import Path
@@ -9,18 +7,16 @@ from pathlib import Path
 from node_runtime.protocol.codec import encode_hello, read_answer
 from node_runtime.protocol.config import NodeConfig, TlsFiles
 from node_runtime.tls import client_context
-from tests.e2e.local.cluster import Cluster
-from tests.e2e.local.conftest import Maker
 from tests.waiting import until
 
 
-def config_of(cluster: Cluster, node: int) -> NodeConfig:
+def config_of(cluster, node):
     """What a running node was started with."""
     told = Path(f"/proc/{cluster.pid(node)}/environ").read_text()
     return NodeConfig.from_env(dict(line.split("=", 1) for line in told.split("\0") if line))
 
 
-def answer(cluster: Cluster, node: int, keys: Path) -> str:
+def answer(cluster, node, keys):
     """What the node's peer port says to somebody with these keys who claims to be node 2: nothing if he is welcome."""
     config = config_of(cluster, node)
     files = TlsFiles(*(str(keys / name) for name in ("ca.pem", "cert.pem", "key.pem")))
@@ -35,7 +31,7 @@ def answer(cluster: Cluster, node: int, keys: Path) -> str:
     return found.problem
 
 
-def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make_cluster: Maker, tmp_path: Path) -> None:
+def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make_cluster, tmp_path):
     cluster = make_cluster("former", 3)
     cluster.up("--messages", "100", "--rate", "50", "--tls")
     current, stolen = cluster.directory / ".votesync" / "tls" / "node_2", tmp_path / "stolen"
@@ -43,7 +39,7 @@ def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make
     assert [answer(cluster, node, stolen) for node in (0, 1)] == ["", ""]
     cluster.cli("replace", "2")
 
-    def is_refused() -> bool:
+    def is_refused():
         return [answer(cluster, node, stolen) for node in (0, 1)] == ["the certificate is that of a former node 2"] * 2
 
     until(is_refused, "both know that it was replaced")
@@ -57,7 +53,7 @@ def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make
     cluster.cli("verify")
 
 
-def test_rule_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cluster: Maker, tmp_path: Path) -> None:
+def test_rule_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cluster, tmp_path):
     cluster = make_cluster("left", 3)
     cluster.up("--clients", "0", "--tls")
     stolen = tmp_path / "stolen"

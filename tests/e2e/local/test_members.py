@@ -1,16 +1,12 @@
 """`up --nodes N` on a running cluster, and `replace`, while clients write."""
 
-from __future__ import annotations
-
 import json
 import shutil
 
 import pytest
 
-from tests.e2e.local.conftest import Maker
 
-
-def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster: Maker) -> None:
+def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     cluster = make_cluster("grows", 3)
     cluster.up("--messages", "300", "--rate", "50")
     before = [cluster.pid(node) for node in range(3)]
@@ -26,7 +22,7 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster: M
     cluster.cli("verify")
 
 
-def test_a_node_that_lost_its_journal_is_replaced(make_cluster: Maker) -> None:
+def test_a_node_that_lost_its_journal_is_replaced(make_cluster):
     cluster = make_cluster("lost", 3)
     cluster.up("--messages", "200", "--rate", "50")
     cluster.cli("kill", "2")
@@ -39,7 +35,7 @@ def test_a_node_that_lost_its_journal_is_replaced(make_cluster: Maker) -> None:
 
 
 @pytest.mark.long
-def test_members_are_replaced_twenty_times_and_nothing_is_lost(make_cluster: Maker) -> None:
+def test_members_are_replaced_twenty_times_and_nothing_is_lost(make_cluster):
     cluster = make_cluster("replaced", 3)
     cluster.up("--messages", "1000000", "--rate", "50")
     for number in range(20):
@@ -53,7 +49,7 @@ def test_members_are_replaced_twenty_times_and_nothing_is_lost(make_cluster: Mak
     cluster.judge()
 
 
-def test_an_up_that_recreates_all_nodes_does_it_one_by_one_and_leaders_hand_over(make_cluster: Maker) -> None:
+def test_an_up_that_recreates_all_nodes_does_it_one_by_one_and_leaders_hand_over(make_cluster):
     cluster = make_cluster("rolls", 3)
     cluster.up("--messages", "300", "--rate", "50")
     before = [cluster.pid(node) for node in range(3)]

@@ -1,27 +1,24 @@
 """`up --nodes N` on a running cluster, while `chaos` kills, cuts and stops its nodes."""
 
-from __future__ import annotations
-
 import pytest
 
-from tests.e2e.local.conftest import Maker
 from tests.waiting import until
 
 
 @pytest.mark.long
-def test_a_cluster_grows_to_seven_and_shrinks_to_three_under_chaos(make_cluster: Maker) -> None:
+def test_a_cluster_grows_to_seven_and_shrinks_to_three_under_chaos(make_cluster):
     cluster = make_cluster("chaos", 3)
     cluster.up("--messages", "1000000", "--rate", "50", "--faults")
     chaos = cluster.begin("chaos", "--seed", "5", "--for", "120s")
 
-    def has(nodes: int) -> bool:
+    def has(nodes):
         """A change that chaos interrupts is continued by the next `up`."""
         up = cluster.begin("up", "--nodes", str(nodes))
         up.communicate()
         return up.returncode == 0
 
     for nodes in (7, 3):
-        until(lambda nodes=nodes: has(nodes), f"there are {nodes} members")  # type: ignore[misc]  # lambda's default
+        until(lambda nodes=nodes: has(nodes), f"there are {nodes} members")
     _, said = chaos.communicate()
     assert chaos.returncode == 0, said
     assert cluster.status(0)["nodes"] == 3

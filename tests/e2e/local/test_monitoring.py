@@ -1,14 +1,11 @@
 """docs/MONITORING.md and examples/monitoring are correct: real nodes export what they name."""
 
-from __future__ import annotations
-
 import http.client
 import re
 
 import yaml
 
-from tests.e2e.local.cluster import ROOT, Cluster
-from tests.e2e.local.conftest import Maker
+from tests.e2e.local.cluster import ROOT
 from tests.waiting import until
 
 PAGE = (ROOT / "docs" / "MONITORING.md").read_text("utf-8")
@@ -21,7 +18,7 @@ SAMPLE = re.compile(r'(?P<name>votesync_[a-z_]+)(\{[a-z]+="[^"\\]*"(,[a-z]+="[^"
 ENDS = {"counter": ["_total"], "info": ["_info"], "gauge": [""], "histogram": ["_bucket", "_count", "_sum"]}
 
 
-def fetch(cluster: Cluster, node: int, path: str) -> tuple[int, str]:
+def fetch(cluster, node, path):
     """The status and the text that a node answers."""
     connection = http.client.HTTPConnection(str(cluster.seen(f"cluster_sync_{node + 1}").client_address))
     connection.request("GET", path)
@@ -29,12 +26,12 @@ def fetch(cluster: Cluster, node: int, path: str) -> tuple[int, str]:
     return answer.status, answer.read().decode()
 
 
-def measure(cluster: Cluster, node: int) -> tuple[set[str], dict[str, float]]:
+def measure(cluster, node):
     """The names that a node has samples for or may have, and the samples. The text must hold nothing else."""
     *families, end = re.split(r"(?m)^(?=# (?:TYPE|EOF))", fetch(cluster, node, "/metrics")[1])[1:]
     assert end == "# EOF\n"
-    names: set[str] = set()
-    samples: dict[str, float] = {}
+    names = set()
+    samples = {}
     for family in families:
         head = FAMILY.match(family)
         assert head, family
@@ -49,7 +46,7 @@ def measure(cluster: Cluster, node: int) -> tuple[set[str], dict[str, float]]:
     return names, samples
 
 
-def test_nodes_export_what_the_page_and_the_example_name(make_cluster: Maker) -> None:
+def test_nodes_export_what_the_page_and_the_example_name(make_cluster):
     cluster = make_cluster("watched", 3)
     cluster.up("--messages", "50")
     cluster.await_clients()

@@ -1,15 +1,11 @@
 """Nodes of released versions and today's nodes are one cluster while they are updated one after the other."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -24,34 +20,39 @@ NODES = range(3)
 class Mixed:
     """Three nodes that are started with the code of one version or another, and a client that sends to each in turn."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root):
         self.root = root
         ports = free_ports(6)
         self.clients, self.peers = ports[:3], ports[3:]
-        self.running: dict[int, subprocess.Popen[bytes]] = {}
-        self.sent: list[str] = []
+        self.running = {}
+        self.sent = []
 
-    def start(self, node: int, code: Path) -> None:
+    def start(self, node, code):
         """Start a node with the code in this directory; stop it before, if it runs."""
         self.stop(node)
         told = {
-            "ID": str(node), "PORT": str(self.clients[node]), "CLUSTER_PORT": str(self.peers[node]), "BIND": "127.0.0.1",
+            "ID": str(node),
+            "PORT": str(self.clients[node]),
+            "CLUSTER_PORT": str(self.peers[node]),
+            "BIND": "127.0.0.1",
             "PEERS": ",".join(f"{peer}=127.0.0.1:{port}" for peer, port in enumerate(self.peers)),
-            "SHARED_DIR": str(self.root / "shared"), "DATA_DIR": str(self.root / f"data{node}"), "PYTHONPATH": str(code),
-        }  # fmt: skip
+            "SHARED_DIR": str(self.root / "shared"),
+            "DATA_DIR": str(self.root / f"data{node}"),
+            "PYTHONPATH": str(code),
+        }
         with (self.root / f"log{node}").open("ab") as log:
             self.running[node] = subprocess.Popen(
                 [sys.executable, "-m", "node_runtime", "node"], cwd=code, env=os.environ | told, stdout=log, stderr=log
             )
 
-    def stop(self, node: int) -> None:
+    def stop(self, node):
         """SIGTERM."""
         if node in self.running:
             process = self.running.pop(node)
             process.terminate()
             process.wait()
 
-    def ask(self, node: int, request: dict[str, Any]) -> dict[str, Any]:
+    def ask(self, node, request):
         """One request on a connection of its own; empty if nobody answers."""
         try:
             with socket.create_connection(("127.0.0.1", self.clients[node]), 10) as wire:
@@ -60,7 +61,7 @@ class Mixed:
         except OSError:
             return {}
 
-    def write(self) -> None:
+    def write(self):
         """A message through every node that runs is acknowledged."""
         for node in sorted(self.running):
             number = len(self.sent) + 1
@@ -68,14 +69,14 @@ class Mixed:
             until(lambda node=node, request=request: self.ask(node, request).get("ok"), f"node {node} writes message {number}")
             self.sent.append(f"text {number}")
 
-    def texts(self) -> list[str]:
+    def texts(self):
         """What is in the file."""
         lines = (self.root / "shared" / "output.txt").read_text("utf-8").splitlines()
         return [line.rpartition("message: ")[2] for line in lines if line.startswith("Mensagem")]
 
 
 @pytest.fixture
-def mixed(tmp_path: Path) -> Iterator[Mixed]:
+def mixed(tmp_path):
     """Stopped at the end."""
     cluster = Mixed(tmp_path)
     yield cluster
@@ -85,7 +86,7 @@ def mixed(tmp_path: Path) -> Iterator[Mixed]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["1274c96", "549f58a"])
-def test_rule_89_nodes_are_updated_one_after_the_other_while_clients_write(version: str, mixed: Mixed, tmp_path: Path) -> None:
+def test_rule_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed, tmp_path):
     old = code_of(version, tmp_path / "old")
     for node in NODES:
         mixed.start(node, old)

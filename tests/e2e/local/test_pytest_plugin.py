@@ -1,7 +1,5 @@
 """The pytest plugin, in a pytest of its own: what passes, what fails, and what the report of a failure tells."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess
@@ -31,7 +29,7 @@ def test_unchecked(votesync):
 """
 
 
-def run(file: Path, directory: Path, *more: str) -> subprocess.CompletedProcess[str]:
+def run(file, directory, *more):
     """Run pytest as somebody does who has installed votesync, without the settings of this project."""
     words = [sys.executable, "-m", "pytest", "-q", "-c", os.devnull, "--rootdir", str(directory), str(file), *more]
     words += ["-p", "no:cacheprovider", "-p", "no:hypothesispytest", "--basetemp", str(directory / "runs")]
@@ -41,13 +39,13 @@ def run(file: Path, directory: Path, *more: str) -> subprocess.CompletedProcess[
     return done
 
 
-def test_the_example_passes(tmp_path: Path) -> None:
+def test_the_example_passes(tmp_path):
     done = run(EXAMPLE, tmp_path)
     assert done.returncode == 0, done.stdout
     assert "2 passed" in done.stdout
 
 
-def test_the_same_tests_run_on_somebodys_own_node(tmp_path: Path) -> None:
+def test_the_same_tests_run_on_somebodys_own_node(tmp_path):
     file = tmp_path / "test_node.py"
     file.write_text("""
 import pytest
@@ -61,7 +59,7 @@ def test_it_is_no_node_of_votesync(votesync):
     assert "1 passed" in done.stdout, done.stdout
 
 
-def test_a_failure_tells_what_happened_to_the_cluster(tmp_path: Path) -> None:
+def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     file = tmp_path / "test_failing.py"
     file.write_text(FAILING)
     said = run(file, tmp_path).stdout

@@ -1,12 +1,9 @@
 """README.md is correct: on a clean clone, its commands work in their order, and print what it shows."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -17,7 +14,7 @@ BLOCK = re.compile(r"(?ms)^```(sh|console)\n(.*?)^```")
 NOWHERE = "unix:///nowhere/docker.sock"  # clusters on Docker share their names with other users of this machine
 
 
-def clone(target: Path) -> None:
+def clone(target):
     """What git has of this directory, with its changes."""
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True, text=True).stdout
     for name in filter(None, listed.split("\0")):
@@ -26,7 +23,7 @@ def clone(target: Path) -> None:
             shutil.copy2(ROOT / name, target / name)
 
 
-def commands() -> list[tuple[str, str]]:
+def commands():
     """Every command of the page, and what is shown below it."""
     found = []
     for kind, text in BLOCK.findall(PAGE):
@@ -38,7 +35,7 @@ def commands() -> list[tuple[str, str]]:
 
 
 @pytest.mark.long
-def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path: Path) -> None:
+def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path):
     clone(tmp_path / "clone")
     shell = Shell(tmp_path)
     try:

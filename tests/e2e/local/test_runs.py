@@ -1,26 +1,16 @@
 """Recording the runs of a real cluster: after `down`, the evidence gives the same results as before."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
-from typing import Any
-
-from tests.e2e.local.cluster import Cluster
-from tests.e2e.local.conftest import Maker
 
 
-def rows(cluster: Cluster, *words: str, code: int = 0) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in cluster.cli(*words, "--json", code=code).stdout.splitlines()]
-
-
-def verdict(cluster: Cluster, *words: str) -> list[tuple[str, str, str]]:
+def verdict(cluster, *words):
     """Rule by rule, without where the file lay; how far journals know what is decided moves on by itself."""
-    said = [row for row in rows(cluster, "verify", *words) if "rule" in row]
+    said = [row for row in cluster.rows("verify", *words) if "rule" in row]
     return [(row["rule"], row["status"], "" if row["rule"] == "agreement" else row["detail"]) for row in said]
 
 
-def test_a_run_outlives_its_cluster(make_cluster: Maker) -> None:
+def test_a_run_outlives_its_cluster(make_cluster):
     cluster = make_cluster("kept for good", 3)
     cluster.up("--messages", "20")
     cluster.cli("send", "--session", "me", "hello")
@@ -29,12 +19,12 @@ def test_a_run_outlives_its_cluster(make_cluster: Maker) -> None:
     cluster.cli("start", "1")
     before = verdict(cluster, "--run", "latest")  # it goes on, so the cluster is read
     assert [rule for rule, status, _ in before if status != "PASS"] == ["no-invention"], "`send` keeps no history"
-    explained = rows(cluster, "explain", "me:1", "--run", "latest")
-    tail = rows(cluster, "tail", "--no-follow", "--event", "round")
+    explained = cluster.rows("explain", "me:1", "--run", "latest")
+    tail = cluster.rows("tail", "--no-follow", "--event", "round")
     cluster.cli("down")
     (cluster.directory / "shared_data").rename(cluster.directory / "elsewhere")
 
-    (run,) = rows(cluster, "runs")
+    (run,) = cluster.rows("runs")
     assert (run["state"], run["verdict"], run["messages"], run["latest"]) == ("kept", "PASS", 61, True)
     shown = cluster.cli("runs", "show").stdout
     assert "kill cluster_sync_2" in shown
@@ -42,18 +32,18 @@ def test_a_run_outlives_its_cluster(make_cluster: Maker) -> None:
     archive = cluster.cli("runs", "pack", "-o", "run.tar.gz", "--json").stdout
     assert json.loads(archive)["bytes"] == (cluster.directory / "run.tar.gz").stat().st_size
     for word in (run["run"][:15], f".votesync/runs/{run['run']}"):
-        assert rows(cluster, "tail", "--event", "round", "--run", word) == tail
+        assert cluster.rows("tail", "--event", "round", "--run", word) == tail
     for word in ("latest", "run.tar.gz"):
         assert verdict(cluster, "--run", word) == before
-        assert rows(cluster, "explain", "me:1", "--run", word) == explained
-        assert rows(cluster, "tail", "--event", "round", "--run", word) == tail
+        assert cluster.rows("explain", "me:1", "--run", word) == explained
+        assert cluster.rows("tail", "--event", "round", "--run", word) == tail
         cluster.cli("timeline", "--run", word, "--svg", "picture.svg")
         assert (cluster.directory / "picture.svg").read_text().count("</svg>") == 1
     assert "cannot be combined" in cluster.cli("verify", "elsewhere/output.txt", "--run", "latest", code=2).stderr
     (cluster.directory / "elsewhere").rename(cluster.directory / "shared_data")
 
 
-def test_each_cluster_has_its_own_run_and_old_ones_are_removed_only_on_request(make_cluster: Maker) -> None:
+def test_each_cluster_has_its_own_run_and_old_ones_are_removed_only_on_request(make_cluster):
     cluster = make_cluster("several", 1)
     for _ in range(2):
         cluster.up("--messages", "5")
@@ -65,20 +55,20 @@ def test_each_cluster_has_its_own_run_and_old_ones_are_removed_only_on_request(m
     cluster.up("--messages", "5")
     cluster.up("--messages", "6", "--rate", "7")  # other clients, the same nodes: the run goes on
     cluster.up("--writer", "winner")  # other nodes: the logs of these vanish
-    assert [row["state"] for row in rows(cluster, "runs")] == ["kept", "kept", "kept", "open"]
-    assert [row["continues"] for row in rows(cluster, "runs")][1:] == [row["run"] for row in rows(cluster, "runs")][:-1]
+    assert [row["state"] for row in cluster.rows("runs")] == ["kept", "kept", "kept", "open"]
+    assert [row["continues"] for row in cluster.rows("runs")][1:] == [row["run"] for row in cluster.rows("runs")][:-1]
     assert {status for _, status, _ in verdict(cluster)} <= {"PASS", "NOT CHECKED"}
     cluster.cli("down", "--no-keep")
-    assert rows(cluster, "runs")[-1]["state"] == "dropped"
+    assert cluster.rows("runs")[-1]["state"] == "dropped"
     assert "dropped: its cluster was removed without recording evidence" in cluster.cli("runs", "show").stdout
-    assert [row["goes"] for row in rows(cluster, "runs", "prune", "--keep", "1")] == [True, True, True]
-    assert len(rows(cluster, "runs")) == 4, "nothing is removed without --yes"
+    assert [row["goes"] for row in cluster.rows("runs", "prune", "--keep", "1")] == [True, True, True]
+    assert len(cluster.rows("runs")) == 4, "nothing is removed without --yes"
     cluster.cli("runs", "prune", "--keep", "2", "--yes")
-    assert len(rows(cluster, "runs")) == 2
+    assert len(cluster.rows("runs")) == 2
     cluster.cli("runs", "keep", code=1)
 
 
-def test_up_and_down_work_if_no_run_can_be_recorded(make_cluster: Maker) -> None:
+def test_up_and_down_work_if_no_run_can_be_recorded(make_cluster):
     cluster = make_cluster("in the way", 1)
     (cluster.directory / ".votesync").mkdir()
     (cluster.directory / ".votesync" / "runs").write_text("a file")

@@ -1,22 +1,16 @@
 """`send` on a real cluster: a conversation, not a batch."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 
-from tests.e2e.local.conftest import Maker
 
-
-def test_each_typed_line_is_answered_immediately(make_cluster: Maker) -> None:
+def test_each_typed_line_is_answered_immediately(make_cluster):
     cluster = make_cluster("talk", 1)
     cluster.up("--messages", "1")
     words = cluster.command("send", "--json")
     with subprocess.Popen(
         words, cwd=cluster.directory, env=cluster.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as sending:
-        assert sending.stdin is not None
-        assert sending.stdout is not None
         for number in (1, 2, 3):
             sending.stdin.write(f"{number}\n")
             sending.stdin.flush()

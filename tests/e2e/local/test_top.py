@@ -1,28 +1,22 @@
 """`votesync top` on a real cluster: its leader is killed and started again with a key."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
-from tests.e2e.local.cluster import Cluster
-from tests.e2e.local.conftest import Maker
 from tests.waiting import eventually, run
 from votesync_cli.commands.top import Live
 from votesync_cli.common import Common
 from votesync_cli.views.live.cluster import Nodes, TopApp
 
 
-def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster: Maker) -> None:
+def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster):
     cluster = make_cluster("top", 3)
     cluster.up("--messages", "1000000", "--rate", "5")
     run(_replace_the_leader(cluster))
 
 
-async def _replace_the_leader(cluster: Cluster) -> None:
-    file: Path = cluster.directory / "compose.yml"
+async def _replace_the_leader(cluster):
+    file = cluster.directory / "compose.yml"
     app = TopApp(Live(Common(file=file), cluster.engine, cluster.project, 0.2))
 
-    def leader() -> int | None:
+    def leader():
         return app.board.leader if app.board is not None else None
 
     async with app.run_test() as pilot:

@@ -1,10 +1,7 @@
 """docs/TOUR.md is correct: its commands print what it shows, and its links and lessons exist."""
 
-from __future__ import annotations
-
 import os
 import re
-from pathlib import Path
 
 import pytest
 
@@ -16,7 +13,7 @@ PAGE = TOUR.read_text("utf-8")
 SHOWN = "N ROLE NUMBERS"
 
 
-def test_every_lesson_has_its_parts() -> None:
+def test_every_lesson_has_its_parts():
     lessons = re.split(r"(?m)^## (?=\d+\. )", PAGE)[1:]
     assert [int(lesson.split(".")[0]) for lesson in lessons] == list(range(1, 11))
     for lesson in lessons:
@@ -36,25 +33,25 @@ def test_every_lesson_has_its_parts() -> None:
         ("node 0 leads term 1 with the votes of 0, 1 and 4 after 7.95 milliseconds", None),
     ],
 )
-def test_the_form_of_a_line_hides_what_differs(one: str, other: str | None) -> None:
+def test_the_form_of_a_line_hides_what_differs(one, other):
     (line,) = form(one)
     assert other is None or line.strip() == other
     assert not re.search(r"\d", line)
 
 
-def test_the_form_of_a_line_keeps_what_must_not_differ() -> None:
+def test_the_form_of_a_line_keeps_what_must_not_differ():
     assert form("order  PASS  3 blocks") != form("order  FAIL  3 blocks")
     assert form("node 1 leads") != form("node 1 follows")
     assert form("a\nb\n") != form("b\na\n")
     assert form("a 1\na 2\n") == form("a 3\n"), "lines alike in a row count once"
 
 
-def test_the_tour_tells_the_scenarios_of_the_demo_in_their_words() -> None:
+def test_the_tour_tells_the_scenarios_of_the_demo_in_their_words():
     assert retold(PAGE) == PAGE, "UPDATE_TOUR=1 writes them into the page"
 
 
 @pytest.mark.long
-def test_the_tour_prints_what_the_page_shows(tmp_path: Path) -> None:
+def test_the_tour_prints_what_the_page_shows(tmp_path):
     shell = Shell(tmp_path)
     page, moved = PAGE, 0
     try:

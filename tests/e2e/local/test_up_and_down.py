@@ -1,35 +1,30 @@
 """`up` and `down` on the local engine: repeated, interrupted, killed, in parallel, and without a terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from tests.cli import votesync
-from tests.e2e.local.cluster import Cluster, end
-from tests.e2e.local.conftest import Maker
+from tests.e2e.local.cluster import end
 from tests.long import mostly_long
 from tests.waiting import LIMIT, until
 
 UP = ("up", "--engine", "local", "--nodes", "3", "--messages", "5")
 
 
-def _await_line(process: subprocess.Popen[str], text: str) -> None:
-    assert process.stderr is not None
+def _await_line(process, text):
     for line in process.stderr:
         if text in line:
             return
     raise AssertionError(f"it ended without saying {text!r}")
 
 
-def test_a_second_up_only_starts_what_is_missing(make_cluster: Maker) -> None:
+def test_a_second_up_only_starts_what_is_missing(make_cluster):
     cluster = make_cluster("again", 3)
     cluster.up("--messages", "5")
     cluster.await_clients()
@@ -46,7 +41,7 @@ def test_a_second_up_only_starts_what_is_missing(make_cluster: Maker) -> None:
     until(lambda: cluster.has_caught_up(1), "it catches up")
 
 
-def test_the_commands_for_single_nodes(make_cluster: Maker) -> None:
+def test_the_commands_for_single_nodes(make_cluster):
     cluster = make_cluster("verbs", 3)
     cluster.up("--messages", "5")
     cluster.await_clients()
@@ -75,7 +70,7 @@ def test_the_commands_for_single_nodes(make_cluster: Maker) -> None:
 
 
 @pytest.mark.parametrize("moment", mostly_long(["Creating cluster_sync_2", "Waiting for", "Creating client_1"], keep=1))
-def test_ctrl_c_during_up_leaves_nothing_behind(make_cluster: Maker, moment: str) -> None:
+def test_ctrl_c_during_up_leaves_nothing_behind(make_cluster, moment):
     cluster = make_cluster("interrupted", 3)
     with cluster.begin(*UP) as process:
         _await_line(process, moment)
@@ -89,7 +84,7 @@ def test_ctrl_c_during_up_leaves_nothing_behind(make_cluster: Maker, moment: str
 
 
 @pytest.mark.parametrize("moment", mostly_long(["Creating cluster_sync_2", "Waiting for"], keep=1))
-def test_down_removes_the_services_of_a_killed_up(make_cluster: Maker, moment: str) -> None:
+def test_down_removes_the_services_of_a_killed_up(make_cluster, moment):
     cluster = make_cluster("crashed", 3)
     with cluster.begin(*UP) as process:
         _await_line(process, moment)
@@ -99,7 +94,7 @@ def test_down_removes_the_services_of_a_killed_up(make_cluster: Maker, moment: s
     assert cluster.processes() == []
 
 
-def test_down_leaves_a_process_with_a_reused_pid_alone(make_cluster: Maker) -> None:
+def test_down_leaves_a_process_with_a_reused_pid_alone(make_cluster):
     cluster = make_cluster("reused", 1)
     cluster.up("--messages", "5")
     cluster.await_clients()
@@ -116,7 +111,7 @@ def test_down_leaves_a_process_with_a_reused_pid_alone(make_cluster: Maker) -> N
         stranger.kill()
 
 
-def test_two_parallel_projects_do_not_interfere(make_cluster: Maker) -> None:
+def test_two_parallel_projects_do_not_interfere(make_cluster):
     one, two = make_cluster("one", 3), make_cluster("two", 3)
     with one.begin(*UP) as first, two.begin(*UP) as second:
         assert first.wait(LIMIT) == 0
@@ -136,7 +131,7 @@ def test_two_parallel_projects_do_not_interfere(make_cluster: Maker) -> None:
         assert cluster.data().count(b"Mensagem: ") == 15
 
 
-def test_concurrent_ups_of_a_project_start_one_cluster(make_cluster: Maker) -> None:
+def test_concurrent_ups_of_a_project_start_one_cluster(make_cluster):
     cluster = make_cluster("twice", 3)
     slow = ("--election-min", "3000", "--election-max", "4000", "--heartbeat", "500")
     with cluster.begin(*UP, *slow) as first:
@@ -147,14 +142,13 @@ def test_concurrent_ups_of_a_project_start_one_cluster(make_cluster: Maker) -> N
         finally:
             first.send_signal(signal.SIGCONT)
         assert "Another votesync is starting or removing project twice" in refused.stderr
-        assert first.stderr is not None
         first.stderr.read()
         assert first.wait(LIMIT) == 0
     cluster.await_clients()
     cluster.judge()
 
 
-def test_the_cluster_outlives_the_terminal(make_cluster: Maker) -> None:
+def test_the_cluster_outlives_the_terminal(make_cluster):
     cluster = make_cluster("terminal", 1)
     pid, terminal = pty.fork()
     if pid == 0:
@@ -172,7 +166,7 @@ def test_the_cluster_outlives_the_terminal(make_cluster: Maker) -> None:
     cluster.judge()
 
 
-def test_down_and_up_continue_with_the_same_file(make_cluster: Maker) -> None:
+def test_down_and_up_continue_with_the_same_file(make_cluster):
     cluster = make_cluster("resumed", 3)
     cluster.up("--messages", "5")
     cluster.await_clients()
@@ -185,7 +179,7 @@ def test_down_and_up_continue_with_the_same_file(make_cluster: Maker) -> None:
     cluster.judge()
 
 
-def test_a_damaged_record_is_reported_by_up_and_repaired_by_down(make_cluster: Maker) -> None:
+def test_a_damaged_record_is_reported_by_up_and_repaired_by_down(make_cluster):
     cluster = make_cluster("damaged", 1)
     cluster.up("--messages", "5")
     _state(cluster).write_text('{"format": 1, "rec')
@@ -195,11 +189,11 @@ def test_a_damaged_record_is_reported_by_up_and_repaired_by_down(make_cluster: M
     assert cluster.processes() == []
 
 
-def _state(cluster: Cluster) -> Path:
+def _state(cluster):
     return cluster.directory / ".votesync" / "local" / cluster.directory.name / "state.json"
 
 
-def test_a_cluster_is_found_after_its_directory_was_renamed(make_cluster: Maker) -> None:
+def test_a_cluster_is_found_after_its_directory_was_renamed(make_cluster):
     cluster = make_cluster("before", 1)
     cluster.up("--clients", "0")
     cluster.cli("stop", "0")

@@ -1,7 +1,5 @@
 """docs/YOUR_NODE.md is correct: its node, changed step by step, gets the grades that the page shows."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os
@@ -9,7 +7,6 @@ import re
 import socket
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -21,7 +18,7 @@ PAGE = ROOT / "docs" / "YOUR_NODE.md"
 PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 
 
-def changed(program: str, new: str) -> str:
+def changed(program, new):
     """The program with these functions in place of its own, before its first class."""
     names = {node.name for node in ast.parse(new).body if isinstance(node, ast.FunctionDef)}
     kept = [node for node in ast.parse(program).body if not (isinstance(node, ast.FunctionDef) and node.name in names)]
@@ -29,12 +26,12 @@ def changed(program: str, new: str) -> str:
     return "\n".join([*map(ast.unparse, kept[:first]), new, *map(ast.unparse, kept[first:])])
 
 
-def _accepts(port: int) -> bool:
+def _accepts(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def test_the_first_node_refuses_what_it_does_not_know(tmp_path: Path) -> None:
+def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
     found = PYTHON.search(PAGE.read_text("utf-8"))
     assert found is not None
     (tmp_path / "my_node.py").write_text(found[1], "utf-8")
@@ -59,7 +56,7 @@ def test_the_first_node_refuses_what_it_does_not_know(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_each_step_gets_the_grade_that_the_page_shows(tmp_path: Path) -> None:
+def test_each_step_gets_the_grade_that_the_page_shows(tmp_path):
     page, at, program, moved = PAGE.read_text("utf-8"), 0, "", 0
     shell, updated = Shell(tmp_path), page
     try:

@@ -3,8 +3,6 @@
 A lesson is pairs of fenced blocks: `sh` to be run, `text` with what was printed. `form` is what of it is the same in each run.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty
@@ -18,12 +16,11 @@ import sys
 import termios
 import textwrap
 import time
-from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 from tests.waiting import LIMIT
-from votesync_cli.lab.demo.scenarios import SCENARIOS, DemoStep
+from votesync_cli.lab.demo.scenarios import SCENARIOS
 
 ROOT = Path(__file__).resolve().parents[3]
 TOUR = ROOT / "docs" / "TOUR.md"
@@ -61,14 +58,14 @@ class Block(NamedTuple):
     span: tuple[int, int]
 
 
-def blocks(page: str) -> list[Block]:
+def blocks(page):
     """The pairs of a page."""
     return [Block(match["commands"], match["shown"], match.span("shown")) for match in _PAIR.finditer(page)]
 
 
-def form(text: str) -> list[str]:
+def form(text):
     """What stays the same from run to run; lines alike in a row count once."""
-    lines: list[str] = []
+    lines = []
     for line in text.splitlines():
         for pattern, word in FORMS:
             line = pattern.sub(word, line)
@@ -77,7 +74,7 @@ def form(text: str) -> list[str]:
     return lines
 
 
-def retold(page: str) -> str:
+def retold(page):
     """The page with the steps of the scenarios as they are now; what their commands printed is kept."""
     shown = {block.commands: block.shown for block in blocks(page)}
     for name, scenario in SCENARIOS.items():
@@ -90,7 +87,7 @@ def retold(page: str) -> str:
     return page
 
 
-def _told(step: DemoStep, shown: Mapping[str, str], *, takes_seats: bool) -> str:
+def _told(step, shown, *, takes_seats):
     """A step as a paragraph, its commands, what they print, and another paragraph."""
     words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.words, step.look))
     command = step.command + (f" | grep {step.only}" if step.only else "")
@@ -104,7 +101,7 @@ def _told(step: DemoStep, shown: Mapping[str, str], *, takes_seats: bool) -> str
 class Shell:
     """A bash that reads commands from a pipe and writes to a terminal."""
 
-    def __init__(self, directory: Path, name: str = "tour") -> None:
+    def __init__(self, directory, name="tour"):
         program = directory / "bin" / "votesync"
         program.parent.mkdir()
         program.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m votesync_cli "$@"\n', "utf-8")
@@ -117,13 +114,18 @@ class Shell:
         self._program, self._place = program, directory / name
         self._place.mkdir()
         self._bash = subprocess.Popen(
-            ["bash", "--norc", "--noprofile"], cwd=self._place, env=environment, stdin=subprocess.PIPE, stdout=terminal,
-            stderr=terminal, start_new_session=True,
-        )  # fmt: skip
+            ["bash", "--norc", "--noprofile"],
+            cwd=self._place,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=terminal,
+            stderr=terminal,
+            start_new_session=True,
+        )
         os.close(terminal)
         self._blocks = 0
 
-    def run(self, commands: str) -> str:
+    def run(self, commands):
         """Run a block; returns what a person sees, without progress."""
         self._blocks += 1
         end = f"--- end of block {self._blocks} ---"
@@ -138,7 +140,7 @@ class Shell:
         lines = seen.decode().replace("\r\n", "\n").split(end)[0].splitlines()
         return "".join(line.rstrip(" ") + "\n" for line in lines if not _DROPPED.match(line))
 
-    def end(self) -> None:
+    def end(self):
         """End the shell, and take the cluster down, whatever became of the tour."""
         os.killpg(self._bash.pid, signal.SIGKILL)
         self._bash.wait()

@@ -1,0 +1,47 @@
+"""A directory in which a test uses the command line, on any engine."""
+
+import json
+import os
+import sys
+from pathlib import Path
+
+from tests.cli import votesync
+from votesync_cli.project.compose_file import load
+from votesync_cli.project.sources import find
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+class Workspace:
+    """One project in a directory of its own. Every verb finds `variables` in its environment."""
+
+    def __init__(self, directory, **variables):
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory, self.variables = directory, variables
+        self.output = directory / "shared_data" / "output.txt"
+
+    @property
+    def name(self):
+        return self.variables.get("COMPOSE_PROJECT_NAME", self.directory.name)
+
+    @property
+    def project(self):
+        return load(find(self.directory / "compose.yml", {}), self.name)
+
+    @property
+    def environment(self):
+        """The environment for `command`."""
+        return {**os.environ, "PYTHONPATH": str(ROOT), **self.variables}
+
+    def command(self, *words):
+        """A verb as a process."""
+        return [sys.executable, "-m", "votesync_cli", *words]
+
+    def cli(self, *words, code=0):
+        """Run a verb and check its exit code."""
+        return votesync(self.directory, *words, code=code, **self.variables)
+
+    def rows(self, *words):
+        """The output of a verb with --json; `status` may end with 1, as it does during an election."""
+        done = self.cli(*words, "--json", code=None if words[0] == "status" else 0)
+        return [json.loads(line) for line in done.stdout.splitlines()]
