@@ -324,8 +324,11 @@ def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody who used sudo")
-@pytest.mark.parametrize(("engine", "user"), [(["name=rootless"], "0:0"), ([], "1234:1234")])
+@pytest.mark.parametrize(
+    ("engine", "user"),
+    [({"SecurityOptions": ["name=rootless"]}, "0:0"), ({"Rootless": True}, "0:0"), ({"Rootless": False}, "1234:1234")],
+)
 def test_a_new_file_has_the_user_that_can_write_on_this_engine(fake, tmp_path, engine, user):
-    fake.on("GET", "/info", {"ServerVersion": "4.3.1", "SecurityOptions": engine})
+    fake.on("GET", "/info", {"ServerVersion": "4.3.1", **engine})
     votesync(tmp_path, "generate", "--nodes", "1", DOCKER_HOST=fake.host, SUDO_UID="1234", SUDO_GID="1234")
     assert f'user: "{user}"' in (tmp_path / "compose.yml").read_text("utf-8")

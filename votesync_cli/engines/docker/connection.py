@@ -57,6 +57,8 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
 
 def says(info: Mapping[str, Any], feature: str) -> bool:
     """Whether an engine says of itself that it has this: `rootless`, `selinux`."""
+    if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 says it only here
+        return True
     return any(feature in str(option) for option in info.get("SecurityOptions") or ())
 
 
