@@ -63,7 +63,7 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks and all suites; six to nine minutes on two cores
+test: $(TESTS) ## Run the checks and all suites; about six minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
@@ -85,7 +85,7 @@ form: $(TESTS)
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 
 $(SUITES): $(TESTS)
-	$(PYTEST) tests/$@ $(if $(filter e2e,$@),tests/hosts tests/windows) -m "not long" $(WORKERS)
+	$(PYTEST) $(if $(filter e2e,$@),tests/hosts tests/windows) tests/$@ -m "not long" $(WORKERS)
 
 ##@ Before a release
 

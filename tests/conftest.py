@@ -30,7 +30,7 @@ def pytest_collection_modifyitems(items):
     for item in items:
         assert isinstance(item, pytest.Function)
         fixtures = item._fixtureinfo.name2fixturedefs.values()  # pytest has no public name for it
-        if any(definitions[-1].scope == "module" for definitions in fixtures):
+        if any(definitions[-1].scope == "module" for definitions in fixtures) and not item.get_closest_marker("xdist_group"):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
 

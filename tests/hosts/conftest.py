@@ -9,7 +9,7 @@ from tests.conftest import unavailable
 from tests.hosts.machines import Machines
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def three(base_image):
     """Three hosts, all managers, with the base image."""
     for program in ("dockerd", "docker", "ip", "nsenter"):

@@ -21,9 +21,9 @@ class Lab:
         words = (*words, "--timeout", "600") if words[0] in {"up", "replace"} else words
         return self.machines.votesync(self.directory, *words, manager=self.manager, code=code).stdout
 
-    def up(self):
+    def up(self, *options):
         """Start a node on each host, and clients that go on for as long as any test lasts."""
-        self.votesync("up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5")
+        self.votesync("up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5", *options)
 
     def rows(self, *words):
         """What a verb answers with --json."""

@@ -22,6 +22,16 @@ def one_manager(three):
     three.docker(1, "node", "promote", *(f"hosts-{three.name}-{host}" for host in (2, 3)))
 
 
+def test_a_cluster_runs_on_three_hosts(three, tmp_path):
+    lab = Lab(three, tmp_path)
+    lab.up("--clients", "1")
+    assert len({row["host"] for row in lab.nodes().values()}) == 3, "a node on each host"
+    lab.grows("on three hosts")
+    lab.finish()
+    assert three.docker(1, "service", "ls", "--quiet") == ""
+
+
+@pytest.mark.long
 def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager, tmp_path):
     three = one_manager
     lab = Lab(three, tmp_path)

@@ -14,7 +14,7 @@ NAMES = {  # what these modules have on POSIX only
     "signal": "SIGALRM SIGCONT SIGHUP SIGKILL SIGSTOP SIGUSR1 SIGWINCH pthread_sigmask setitimer sigwait",
     "socket": "AF_UNIX",
 }
-# Nodes run in containers or as processes of the local engine, and `demo` and `grade` play with those.
+# Nodes run in containers or as processes of the local engine, and `demo` and `grade` use more where they can.
 CORNERS = [
     "node_runtime/platform.py",
     "node_runtime/[bdlns]*.py",

@@ -38,6 +38,10 @@ SESSION: list[tuple[list[str], str]] = [
     (["down"], ""),
     (["runs"], ""),
 ]
+SHORT = [
+    (["up", "--nodes", "1", "--clients", "1", "--messages", "5", "--timeout", "200"], ""),
+    *(step for step in SESSION[1:] if step[0][0] in {"wait", "send", "tail", "file", "verify", "up", "down", "runs"}),
+]
 
 
 def on_windows(session, base_image, directory):
@@ -69,11 +73,13 @@ def on_windows(session, base_image, directory):
     return answers
 
 
-@pytest.fixture(scope="module")
-def answers(base_image, tmp_path_factory):
-    """The answers to SESSION, by their first two words."""
+@pytest.fixture(
+    scope="module", params=[pytest.param(SHORT, id="short"), pytest.param(SESSION, id="all", marks=pytest.mark.long)]
+)
+def answers(request, base_image, tmp_path_factory):
+    """The answers of a session, by their first two words."""
     directory = tmp_path_factory.mktemp("windows")
-    answers = on_windows(SESSION, base_image, directory)
+    answers = on_windows(request.param, base_image, directory)
     return {" ".join(answer["words"][:2]): answer for answer in reversed(answers)} | {"directory": {"path": directory}}
 
 
@@ -90,7 +96,7 @@ def test_texts_and_files_are_those_of_any_other_system(answers):
     assert any(text.endswith("message: from a pipe") for text in texts), texts
     directory = answers["directory"]["path"]
     assert b"\r" not in (directory / "compose.yml").read_bytes()
-    assert re.search(r"3 +docker +kept", answers["runs"]["out"]), answers["runs"]
+    assert re.search(r"[13] +docker +kept", answers["runs"]["out"]), answers["runs"]
     assert not (directory / "shared_data" / "output.txt").read_bytes().count(b"\r")
 
 

@@ -6,6 +6,7 @@ Scalars, variables and further files are read as docker compose reads them. Unli
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, NoReturn
 
 import yaml
@@ -106,7 +107,7 @@ class _File:
 
     def _parsed(self, text: str) -> yaml.Node | None:
         try:
-            return _Loader(text).get_single_node()
+            return _syntax_tree(text)
         except yaml.reader.ReaderError as error:
             self._fail(text.count("\n", 0, error.position) + 1, f"the character {chr(error.character)!r} is not allowed.")
         except yaml.MarkedYAMLError as error:
@@ -173,3 +174,9 @@ class _File:
                 if place == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
                     return item.start_mark.line + 1, item
         return None
+
+
+@lru_cache(maxsize=8)
+def _syntax_tree(text: str) -> yaml.Node | None:
+    """Cached, since parsing takes longer than most calls of a `Cluster`, which read the same file again."""
+    return _Loader(text).get_single_node()

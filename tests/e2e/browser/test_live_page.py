@@ -72,6 +72,7 @@ def test_a_click_kills_the_leader_and_everybody_sees_the_election(page: Page, cl
     until(lambda: all(row["state"] == "running" for row in cluster.ps()), "all nodes to run")
 
 
+@pytest.mark.long
 def test_a_line_across_links_cuts_them(page: Page, cluster: Cluster) -> None:
     box = page.evaluate("(() => { const b = votesync.ring.svg.getBoundingClientRect(); return [b.x, b.y]; })()")
     first, second, third = page.evaluate("votesync.ring.places")

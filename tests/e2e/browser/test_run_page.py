@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.e2e.browser.conftest import Open, make_page
+from tests.long import mostly_long
 from tests.unit.run_maker import RunMaker, story
 
 READY = "body[data-ready]"
@@ -149,7 +150,7 @@ def test_text_of_others_stays_text(open_page: Open, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("width", "height"), [(1280, 720), (1440, 900), (390, 844)])
-@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize("scheme", mostly_long(["dark", "light"], keep=1))
 def test_everything_fits_the_screen_and_can_be_read(open_page: Open, made: Path, width: int, height: int, scheme: str) -> None:
     page = open_page(made.as_uri(), width, height, color_scheme=scheme)
     page.wait_for_selector(READY)

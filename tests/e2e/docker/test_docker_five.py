@@ -103,6 +103,7 @@ def test_tail_shows_the_votes_of_finished_rounds(five):
     assert len(rows) > 10
 
 
+@pytest.mark.long
 def test_ctrl_c_stops_tail_but_not_the_cluster(five):
     tail = five.begin("tail", "--json")
     assert tail.stdout.readline(), "it shows something"
@@ -199,6 +200,7 @@ def test_following_continues_after_the_restart_of_a_node(five, engine):
     assert five.inspect(name)["State"]["Running"] is True
 
 
+@pytest.mark.long
 def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
     names = {service.name for service in five.project.services}
     assert set(five.compose("ps", "--services").split()) == names

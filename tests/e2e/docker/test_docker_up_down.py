@@ -1,8 +1,6 @@
 """`up` and `down` on Docker: what is left after each outcome, and that nothing else is affected."""
 
-import contextlib
 import os
-import random
 import re
 import signal
 import socket
@@ -11,7 +9,7 @@ import subprocess
 import pytest
 
 from tests.e2e.docker.docker_cluster import containers, docker, networks
-from tests.long import mostly_long
+from tests.ports import RESERVED, free_port
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.docker.build_context import image_name
 from votesync_cli.engines.docker.labels import container_name
@@ -52,9 +50,10 @@ def assert_nothing_left(cluster):
     assert networks(cluster.name) == []
 
 
-def test_down_removes_everything_but_the_data_and_is_idempotent(make_cluster):
+def test_up_publishes_ports_and_down_removes_everything_but_the_data(make_cluster):
     cluster = make_cluster("down")
-    cluster.cli(*UP)
+    cluster.cli(*UP, "--publish", str(port := free_port()))
+    assert [row["client_address"] for row in cluster.rows("ps")] == [f"127.0.0.1:{port}", None]
     cluster.cli("wait", "--timeout", "60")
     cluster.cli("down")
     assert_nothing_left(cluster)
@@ -68,6 +67,7 @@ def test_down_removes_everything_but_the_data_and_is_idempotent(make_cluster):
     assert not journal.exists()
 
 
+@pytest.mark.long
 def test_two_parallel_projects_do_not_interfere(make_cluster):
     one, two = make_cluster("one"), make_cluster("two")
     one.cli(*UP)
@@ -104,7 +104,7 @@ def test_a_foreign_container_in_a_project_of_the_same_name_is_left_alone(make_cl
 
 def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     cluster = make_cluster("compose")
-    cluster.cli("generate", "--nodes", "3", "--messages", "5")
+    cluster.cli("generate", "--nodes", "2", "--clients", "1", "--messages", "15")
     cluster.compose("up", "-d")
     cluster.cli("wait", "--timeout", "60")
     assert cluster.output.read_text().count("Mensagem: ") == 15
@@ -119,6 +119,7 @@ def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     assert_nothing_left(cluster)
 
 
+@pytest.mark.long
 def test_compose_removes_what_votesync_started(make_cluster):
     cluster = make_cluster("composedown")
     cluster.cli(*QUICK)
@@ -184,9 +185,8 @@ def _interrupt_up(cluster, moment, *options):
     assert_nothing_left(cluster)
 
 
-@pytest.mark.parametrize(
-    "moment", mostly_long(["Creating cluster_sync_1", "Creating cluster_sync_3", "Creating client_1"], keep=1)
-)
+@pytest.mark.parametrize("moment", ["Creating cluster_sync_1", "Creating cluster_sync_3", "Creating client_1"])
+@pytest.mark.long
 def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
     _interrupt_up(make_cluster("interrupted"), moment)
 
@@ -198,35 +198,15 @@ def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
     until(lambda: docker(*left) == "", "the engine removes the container of the build that was interrupted")
 
 
-def _bind_behind_a_free_port(taken):
-    """Listen on a port whose lower neighbour nobody uses, off the range from which the system gives ports to everybody."""
-    for port in random.sample(range(20_000, 32_000), 1000):
-        with contextlib.suppress(OSError), socket.socket() as free:
-            free.bind(("127.0.0.1", port - 1))
-            taken.bind(("127.0.0.1", port))
-            taken.listen()
-            return port
-    raise AssertionError("no two free ports")
-
-
 def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("port")
-    with socket.socket() as taken:
-        port = _bind_behind_a_free_port(taken)
+    with socket.create_server(("127.0.0.1", port := RESERVED[1])):
         said = cluster.cli("up", "--engine", "docker", "--nodes", "2", "--publish", str(port - 1), code=4).stderr
     assert f"Port {port} is already in use." in said
     assert_nothing_left(cluster)
 
 
-def test_published_ports_are_shown_as_addresses(make_cluster, engine):
-    cluster = make_cluster("publish")
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    cluster.cli(*UP, "--publish", str(port))
-    assert [seen.client_address for seen in engine.observe(cluster.project)] == [f"127.0.0.1:{port}", None]
-
-
+@pytest.mark.long
 def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base_image):
     cluster = make_cluster("conflict")
     cluster.cli("generate", "--nodes", "1")
@@ -241,6 +221,7 @@ def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base
         docker("rm", "-f", name)
 
 
+@pytest.mark.long
 def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("rollback")
     cluster.cli("generate", "--nodes", "3")
@@ -256,6 +237,7 @@ def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster)
     assert_nothing_left(cluster)
 
 
+@pytest.mark.long
 def test_a_changed_file_recreates_only_the_affected_services(make_cluster):
     cluster = make_cluster("change")
     cluster.cli(*QUICK)

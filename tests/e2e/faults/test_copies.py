@@ -64,7 +64,7 @@ def equal(trio: Trio) -> bool:
 
 
 @pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
-@pytest.mark.parametrize("harm", mostly_long(list(HARM), keep=2))
+@pytest.mark.parametrize("harm", mostly_long(list(HARM), keep=1))
 def test_rule_73_a_damaged_copy_becomes_equal_to_the_others(trio: Trio, harm: str, stopped: bool) -> None:
     before = trio.outputs[1].read_bytes()
     if stopped:
@@ -129,6 +129,7 @@ def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(tr
     assert equal(trio)
 
 
+@pytest.mark.long
 def test_rule_73_a_copy_on_a_full_disk_is_completed_when_there_is_room(strace: None, tmp_path: Path) -> None:
     trio = Trio(tmp_path / "full", copies=True)
     try:

@@ -90,7 +90,7 @@ def test_a_leader_is_killed_at_this_call_and_another_continues(led: Trio, tally:
     finish(led)
 
 
-@pytest.mark.parametrize("error", ["EIO", "ENOSPC"])
+@pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
 @pytest.mark.parametrize(("call", "number"), points({"pwrite64": 49, "fdatasync": 28} | AGAIN, keep=2))
 def test_rules_24_25_a_followers_disk_fails_at_this_call(
     followed: Trio, tally: Tally, call: str, number: int, error: str
@@ -109,7 +109,7 @@ def test_rules_24_25_a_leaders_disk_fails_at_this_call(led: Trio, tally: Tally, 
     finish(led)
 
 
-@pytest.mark.parametrize("error", ["EIO", "ENOSPC"])
+@pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
 def test_rule_60_temporary_errors_of_the_shared_file_stop_no_node(led: Trio, error: str) -> None:
     led.start(1)
     led.start(2)

@@ -106,6 +106,7 @@ def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty):
     until(lambda: last() == 2, "it has returned")
 
 
+@pytest.mark.long
 def test_bad_links_slow_the_cluster_down_without_harm(faulty):
     for words in (
         "delay all 5ms±4ms",

@@ -10,7 +10,8 @@ from tests.long import mostly_long
 from tests.waiting import until
 
 
-@pytest.mark.parametrize("victim", mostly_long(["leader", "follower"], keep=1))
+@pytest.mark.parametrize("victim", ["leader", "follower"])
+@pytest.mark.long
 def test_any_node_may_be_killed_and_recovers(busy, victim):
     leader = busy.leader()
     chosen = leader if victim == "leader" else (leader + 1) % 5
@@ -38,6 +39,7 @@ def test_without_a_majority_nothing_is_decided(busy):
     busy.revive(*victims[1:])
 
 
+@pytest.mark.long
 def test_a_client_fails_over_to_another_node(busy):
     history = busy.history(0)
     before = history.stat().st_size
@@ -67,6 +69,7 @@ def test_a_paused_writer_is_skipped_and_harmless_when_it_wakes_up(busy):
     pytest.fail("in 30 times it never held a turn")
 
 
+@pytest.mark.long
 def test_a_paused_leader_is_replaced_and_steps_down_when_it_wakes_up(busy):
     leader = busy.leader()
     busy.cli("pause", str(leader))

@@ -89,6 +89,7 @@ def rows(text):
     return [json.loads(line) for line in text.splitlines()]
 
 
+@pytest.mark.long
 def test_votesync_s_own_node_runs_behind_links_too():
     with Cluster(nodes=3, node="python -m node_runtime node") as cluster:
         with cluster.load(clients=3, messages=None) as load:

@@ -5,7 +5,7 @@ import pytest
 from tests.long import mostly_long
 
 
-@pytest.mark.parametrize("nodes", mostly_long([1, 2, 3, 5, 7, 9], keep=2))
+@pytest.mark.parametrize("nodes", mostly_long([1, 2, 3, 5, 7, 9], keep=1))
 def test_a_cluster_of_any_size_works(make_cluster, nodes):
     cluster = make_cluster(f"size{nodes}", nodes)
     cluster.up("--messages", "10")

@@ -4,6 +4,8 @@ import shutil
 import socket
 from pathlib import Path
 
+import pytest
+
 from node_runtime.protocol.codec import encode_hello, read_answer
 from node_runtime.protocol.config import NodeConfig, TlsFiles
 from node_runtime.tls import client_context
@@ -53,6 +55,7 @@ def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make
     cluster.cli("verify")
 
 
+@pytest.mark.long
 def test_rule_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cluster, tmp_path):
     cluster = make_cluster("left", 3)
     cluster.up("--clients", "0", "--tls")

@@ -19,6 +19,7 @@ def graded(directory, *words, code):
     return {row["promise"]: row for row in rows}
 
 
+@pytest.mark.long
 def test_the_own_node_survives_dead_writers(tmp_path):
     found = graded(tmp_path, "--scenario", "dead-writer", "--seed", "1", code=0)
     assert {row["grade"] for row in found.values()} == {"kept"}

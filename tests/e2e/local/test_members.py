@@ -49,6 +49,7 @@ def test_members_are_replaced_twenty_times_and_nothing_is_lost(make_cluster):
     cluster.judge()
 
 
+@pytest.mark.long
 def test_an_up_that_recreates_all_nodes_does_it_one_by_one_and_leaders_hand_over(make_cluster):
     cluster = make_cluster("rolls", 3)
     cluster.up("--messages", "300", "--rate", "50")

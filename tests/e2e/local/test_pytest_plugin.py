@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.local.cluster import processes_of
 
 EXAMPLE = Path(__file__).resolve().parents[3] / "examples" / "test_client.py"
@@ -39,12 +41,14 @@ def run(file, directory, *more):
     return done
 
 
+@pytest.mark.long
 def test_the_example_passes(tmp_path):
     done = run(EXAMPLE, tmp_path)
     assert done.returncode == 0, done.stdout
     assert "2 passed" in done.stdout
 
 
+@pytest.mark.long
 def test_the_same_tests_run_on_somebodys_own_node(tmp_path):
     file = tmp_path / "test_node.py"
     file.write_text("""

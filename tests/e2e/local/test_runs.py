@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 
 def verdict(cluster, *words):
     """Rule by rule, without where the file lay; how far journals know what is decided moves on by itself."""
@@ -43,6 +45,7 @@ def test_a_run_outlives_its_cluster(make_cluster):
     (cluster.directory / "elsewhere").rename(cluster.directory / "shared_data")
 
 
+@pytest.mark.long
 def test_each_cluster_has_its_own_run_and_old_ones_are_removed_only_on_request(make_cluster):
     cluster = make_cluster("several", 1)
     for _ in range(2):

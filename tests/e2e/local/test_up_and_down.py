@@ -166,6 +166,7 @@ def test_the_cluster_outlives_the_terminal(make_cluster):
     cluster.judge()
 
 
+@pytest.mark.long
 def test_down_and_up_continue_with_the_same_file(make_cluster):
     cluster = make_cluster("resumed", 3)
     cluster.up("--messages", "5")
@@ -179,6 +180,7 @@ def test_down_and_up_continue_with_the_same_file(make_cluster):
     cluster.judge()
 
 
+@pytest.mark.long
 def test_a_damaged_record_is_reported_by_up_and_repaired_by_down(make_cluster):
     cluster = make_cluster("damaged", 1)
     cluster.up("--messages", "5")
