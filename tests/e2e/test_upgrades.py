@@ -1,5 +1,6 @@
 """`votesync up` upgrades clusters that released versions have started, while their clients write (docs/UPGRADES.md)."""
 
+import json
 import os
 import re
 import shutil
@@ -48,7 +49,7 @@ class Project(Workspace):
         before = acknowledged()
         until(lambda: all(now > old + 2 for old, now in zip(before, acknowledged(), strict=True)), "the clients are served")
 
-    def upgrade(self):
+    def upgrade(self, *options):
         """Today's `up`. Whenever it is about to recreate a node, clients have to be served."""
         before, recreated = self.pids(), []
 
@@ -59,11 +60,20 @@ class Project(Workspace):
                 self.await_writes()
 
         with told_to(watch):
-            self.cli("up", "--timeout", str(LIMIT))
+            self.cli("up", "--timeout", str(LIMIT), *options)
         assert sorted(recreated) == sorted(before)
         assert not set(before.values()) & set(self.pids().values())
         self.await_writes()
         return recreated
+
+    def checkpoint_often(self):
+        """Released versions do not read this file."""
+        nodes = {f"cluster_sync_{node}": {"environment": {"CHECKPOINT_BYTES": "2048"}} for node in (1, 2, 3)}
+        (self.directory / "compose.override.yml").write_text(json.dumps({"services": nodes}))
+
+    def await_files(self, pattern):
+        nodes = list(self.directory.glob(".votesync/data/cluster_sync_*"))
+        until(lambda: nodes and all(any(node.rglob(pattern)) for node in nodes), f"each node has {pattern}")
 
     def verify(self):
         self.cli("stop", "clients")
@@ -87,7 +97,9 @@ def project(request, tmp_path):
 def test_the_previous_release_is_upgraded_and_can_take_over_again(project, options, tmp_path):
     previous = code_of("549f58a", tmp_path / "previous")
     project.start_with(previous, *options.split())
+    project.checkpoint_often()
     project.upgrade()
+    project.await_files("*.checkpoint")
     assert "Everything is up to date" in project.cli("up", "--engine", project.engine).stdout
     assert project.up_with(previous).count("Recreating cluster_sync") == 3
     project.await_writes()
@@ -101,6 +113,20 @@ def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_pa
     project.start_with(code_of(version, tmp_path / "old"), *steady)
     (leader,) = [row["service"] for row in project.rows("status") if row["role"] == "leader"]
     assert project.upgrade()[-1] == leader
+    project.verify()
+
+
+@long
+def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project, tmp_path):
+    previous = code_of("549f58a", tmp_path / "previous")
+    project.start_with(previous, "--copies")
+    project.checkpoint_often()
+    project.upgrade("--keep", "recent")
+    project.await_files("*.base")
+    project.cli("down")
+    assert "Use the votesync version that wrote it" in project.up_with(previous, code=1)
+    project.cli("up", "--engine", project.engine, "--keep", "recent")
+    project.await_writes()
     project.verify()
 
 
