@@ -157,3 +157,28 @@ def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(pro
     project.cli("up", "--engine", project.engine)
     assert len(before.items() & project.pids().items()) == 2
     project.verify()
+
+
+@long
+def test_the_log_of_a_release_is_compacted_and_that_release_then_refuses_it(project, tmp_path):
+    previous = code_of("549f58a", tmp_path / "previous")
+    project.start_with(previous, "--copies")
+    small = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": "1024"}} for number in (1, 2, 3)}
+    (project.directory / "compose.override.yml").write_text(json.dumps({"services": small}))
+
+    def all_nodes_have(kind):
+        return len({path.parent for path in project.directory.glob(f".votesync/data/*/journal/*.{kind}")}) == 3
+
+    project.upgrade()
+    until(lambda: all_nodes_have("checkpoint"), "checkpoints are made")
+    project.up_with(previous)  # checkpoints alone are no obstacle
+    project.await_writes()
+    compose = (project.directory / "compose.yml").read_bytes()
+    project.cli("up", "--keep", "recent")
+    until(lambda: all_nodes_have("base"), "the journals are compacted")
+    project.cli("down")
+    (project.directory / "compose.yml").write_bytes(compose)
+    assert "has format 3, but this node reads format 2" in project.up_with(previous, code=1)
+    project.cli("up")
+    project.await_writes()
+    project.verify()
