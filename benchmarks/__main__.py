@@ -14,6 +14,7 @@ from benchmarks import (
     bounds,
     compare,
     curves,
+    day,
     floods,
     handover,
     machine,
@@ -47,7 +48,8 @@ RUNS: Mapping[str, Run] = {
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
     **{name: curve(name) for name in curves.CURVES},
     "round-cost": lambda _: {"text": round_cost.all_tables()},
-    "long-log": lambda o: curves.long_log(o.dir, o.messages),
+    "long-log": lambda o: curves.long_log(o.dir, o.messages or 10_000_000),
+    "day": lambda o: day.day(o.dir, o.messages or day.MESSAGES),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
@@ -80,7 +82,7 @@ def parser() -> argparse.ArgumentParser:
         "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"
     )
     options.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
-    options.add_argument("--messages", type=int, default=10_000_000, help="long-log: how long the log gets")
+    options.add_argument("--messages", type=int, help="long-log, day: how long the log gets")
     options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
     options.add_argument("--full", action="store_true", help="bounds: all of it, which takes hours, instead of a few minutes")
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")

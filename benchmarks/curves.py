@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -83,19 +84,32 @@ def _point(point: Point, writer: str, directory: Path, span: Span) -> tuple[dict
 
 def long_log(directory: Path, messages: int, writer: str = "winner") -> Result:
     """Fill a log up to so many messages; at each mark the memory of the nodes, and how long a restart takes."""
+    with formed(directory, MEMBERS, writer) as cluster:
+        return {"writer": writer, "points": grow(cluster, [*(mark for mark in MARKS if mark < messages), messages])}
+
+
+def grow(cluster: BareCluster, marks: list[int]) -> list[dict[str, Any]]:
+    """Write at full speed, and take the cluster's measure at each of these numbers of messages."""
     points: list[dict[str, Any]] = []
     acked, busy = 0, 0.0
-    with formed(directory, MEMBERS, writer) as cluster:
-        for mark in [*(mark for mark in MARKS if mark < messages), messages]:
-            if points and acked >= mark:
-                continue  # the last piece went beyond this mark too
-            while acked < mark:
-                began = time.monotonic()
-                acked += cluster.load(PIPELINED, Span(CHUNK_S if acked else 2.0, 0.0, 16))["acked"]
-                busy += time.monotonic() - began
-            points.append(_mark(cluster, acked, acked / busy))
-            say(f"{acked:,} messages: {points[-1]}")
-    return {"writer": writer, "points": points}
+    for mark in marks:
+        if points and acked >= mark:
+            continue  # the last piece went beyond this mark too
+        while acked < mark:
+            began = time.monotonic()
+            acked += cluster.load(PIPELINED, Span(CHUNK_S if acked else 2.0, 0.0, 16))["acked"]
+            busy += time.monotonic() - began
+        points.append(_mark(cluster, acked, acked / busy))
+        say(f"{acked:,} messages: {points[-1]}")
+    return points
+
+
+def _size_of(directory: Path) -> int:
+    size = 0
+    for file in directory.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):  # its node has just deleted it
+            size += file.stat().st_size
+    return size
 
 
 def _mark(cluster: BareCluster, acked: int, rate: float) -> dict[str, Any]:
@@ -108,7 +122,7 @@ def _mark(cluster: BareCluster, acked: int, rate: float) -> dict[str, Any]:
         "messages": acked,
         "rate": round(rate, 1),
         "file_mb": round(Path(config.shared_dir, "output.txt").stat().st_size / 1e6, 1),
-        "journal_mb": round(sum(file.stat().st_size for file in Path(config.data_dir).rglob("*") if file.is_file()) / 1e6, 1),
+        "journal_mb": round(_size_of(Path(config.data_dir)) / 1e6, 1),
         "leader_rss_mib": round(rss[f"node{leader}"] / MIB, 1),
         "greatest_rss_mib": round(max(rss.values()) / MIB, 1),
     }

@@ -152,6 +152,12 @@ def long_log(result: Result) -> str:
     return machine_line(result) + "\n\n" + table(columns, rows)
 
 
+def day(result: Result) -> str:
+    """The same for a log that is compacted, and a member that joins it."""
+    joined = f"A new member then fetched the whole file and became a voter in {short(result['join_s'])} s."
+    return f"{long_log(result)}\n\n{joined} Elections in all that time: {result['elections']}."
+
+
 def _holds(value: float, limit: float, at_least: bool) -> bool:
     return value >= limit if at_least else value <= limit
 
@@ -182,6 +188,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "sizes": curve,
     "sessions": sessions,
     "long-log": long_log,
+    "day": day,
     "verify": facts,
     "up": facts,
     "failover": facts,
