@@ -17,8 +17,8 @@ PROMISED = "/data/promised"
 def flip_somewhere(world: World, node: SimNode) -> bool:
     """Flip one bit; whether there was anything to flip.
 
-    Of the state file at most one copy between two starts. Where power is lost too, never in the last frame: with the
-    unsynced watermark gone that looks like a torn write, which the decision record states as a limit.
+    Of the state file at most one copy between two starts. Where power is lost too, never in the last fsynced frame:
+    with the unsynced watermark gone that looks like a torn write, which the decision record states as a limit.
     """
     rng, disk = world.rng, node.disk
     segments = sorted(name for name in disk.names if "/journal/" in name and name.endswith(".log"))
@@ -37,7 +37,12 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
         return True
     spans = [(name, low, high) for name in segments for low, high in _frames(node, name)]
     if world.plan.kinds & {"power", "crash"}:
-        spans = spans[:-1]
+        synced = [
+            (name, low, high)
+            for name, low, high in spans
+            if disk.names[name].stored[low:high] == disk.names[name].seen[low:high]
+        ]
+        spans = synced[:-1]
     if not spans:
         return False
     name, low, high = rng.choice(spans)
