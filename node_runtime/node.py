@@ -383,6 +383,7 @@ class Node:
     def _turn_away(self) -> None:
         """Without room in the journal, clients have to try again, and what peers say is lost, as on a link that fails."""
         inputs, self._inbox = self._inbox, []
+        self._core.state.intake.coming = 0
         for item in inputs:
             if isinstance(item, Submitted):
                 for message in item.messages:

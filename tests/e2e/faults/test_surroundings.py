@@ -15,6 +15,7 @@ import pytest
 
 from node_runtime.net import control
 from node_runtime.net.control import connect
+from node_runtime.protocol.budget import share
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
 from tests.component.peer_bench import LOOPS
@@ -104,6 +105,10 @@ def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_roo
             )
             assert control.ask(str(tmp_path / f"data{node}"), {"op": "health"})["healthy"] is False
             assert "no room" in str(append(link, seq)["error"])
+            for _ in range(share(3) // 16_000 + 2):  # what is turned away must not use up the room of the queue
+                request = {"op": "append", "session": "impatient", "seq": 1, "time": 1, "message": "y" * 16_000}
+                link.sendall(json.dumps(request).encode() + b"\n")
+                assert b"no room" in link.recv(4096)
             full.unlink()
             until(lambda: append(link, seq)["ok"], "the same message is taken")
         nodes.leader()
