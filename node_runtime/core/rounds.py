@@ -46,6 +46,12 @@ class Gathering:
         for session, group in groupby(messages, _session_of):
             run, queue = list(group), self._queues.get(session)
             last = queue[-1].seq if queue else sessions.last(session)
+            if queue is None and len(run) == 1 and run[0].seq == last + 1:  # the short way for a session's only message
+                self._queues[session] = deque(run)
+                self.nodes[run[0].node] += 1
+                self.count += 1
+                self.bytes += len(run[0].block)
+                continue
             if not are_numbered(run, last + 1):
                 run = _continuing(run, last + 1)
             if not run:
@@ -67,6 +73,8 @@ class Gathering:
         Sessions take turns (rule 67): each gets an equal share, and then what others left over. Whoever had a turn goes to the
         end of the line, so those that this round has no room for come first in the next one.
         """
+        if len(self._queues) == self.count <= most and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
+            return self._take_all()
         messages: list[Message] = []
         newest: dict[str, Message] = {}
         room = MAX_ROUND_BYTES
@@ -87,6 +95,14 @@ class Gathering:
         self.count -= len(messages)
         self.bytes -= MAX_ROUND_BYTES - room
         messages.sort()
+        return messages
+
+    def _take_all(self) -> list[Message]:
+        """Each session has one message, and all fit into a round: there is nothing to share out."""
+        messages = sorted(map(deque.pop, self._queues.values()))
+        self._queues.clear()
+        self.nodes.update(dict.fromkeys(self.nodes, 0))
+        self.count = self.bytes = 0
         return messages
 
     def _pull(self, session: str, after: Message | None, most: int, size: int) -> list[Message]:
