@@ -26,6 +26,7 @@ _PHRASES = {
     431: "Request Header Fields Too Large",
     503: "Service Unavailable",
 }
+_PATHS = b"/health", b"/metrics"
 _START = re.compile(rb"[A-Z]{1,16}(?: |\Z)")
 _REQUEST = re.compile(rb"([A-Z]{1,16}) (?:http://[^/ ]*)?([^ ?]+)\S* HTTP/1\.\d\r?\Z")
 _END = re.compile(rb"\n\r?\n")
@@ -33,7 +34,13 @@ _TOKEN = re.compile(rb"\nauthorization:[ \t]*bearer +(\S+)", re.IGNORECASE)
 
 
 def is_http(start: bytes) -> bool:
-    """Whether these are the first bytes of HTTP. No request of the other protocols starts with a capital letter."""
+    """Whether these are the first bytes of HTTP. No request of the other protocols starts with a capital letter.
+
+    A line that ends as those of JSON Lines do, and asks for neither page, gets that protocol's error as it always has.
+    """
+    line, is_whole, _ = start.partition(b"\n")
+    if is_whole and not line.endswith(b"\r") and not any(path in line for path in _PATHS):
+        return False
     return _START.match(start) is not None
 
 
@@ -91,7 +98,7 @@ class MonitoringTalk:
             why = "this node answers only to a token of its cluster; `.votesync/tls/monitoring` has one, see docs/SECURITY.md"
             code = "wrong_token" if shown else "no_token"
             self._refuse(401, code, why, "WWW-Authenticate: Bearer\r\n", has_body=has_body)
-        elif path not in {b"/health", b"/metrics"}:
+        elif path not in _PATHS:
             self._refuse(404, "not_found", "there is only /health and /metrics", has_body=has_body)
         elif method not in {b"GET", b"HEAD"}:
             self._refuse(405, "bad_method", "only GET and HEAD", "Allow: GET, HEAD\r\n")
