@@ -5,7 +5,8 @@ import json
 import pytest
 from typer.exceptions import TyperException
 
-from tests.released.replay import HERE, RELEASES, cases, parse, verb
+from tests.cli import votesync
+from tests.released.replay import HERE, RELEASES, cases, parse, unpack, verb
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -36,3 +37,9 @@ def _options(names):
     commands = [command, *(getattr(command, "commands", {}).values() if names else ())]
     params = [param for command in commands for param in command.get_params(context)]
     return {name for param in params for name in [*param.opts, *param.secondary_opts]}
+
+
+def test_any_value_of_the_variable_asks_for_plain_text(tmp_path):
+    project = unpack("1274c96/turns", tmp_path)
+    plain = votesync(project, "runs", "--plain").stdout
+    assert votesync(project, "runs", VOTESYNC_PLAIN="x").stdout == plain != votesync(project, "runs").stdout
