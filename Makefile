@@ -105,8 +105,8 @@ sim-long: SEEDS ?= $(shell date +%s)000:
 sim-long: $(TESTS) ## Simulate new seeds for a while: make sim-long FOR=600 JOBS=2 SEEDS=100000:
 	@$(BIN)/python -m tests.simulation --for $(or $(FOR),600) --jobs $(JOBS) --seeds $(SEEDS)
 
-mutants: $(TESTS) ## Break one rule after the other to see what notices, and update docs/MUTANTS.md; QUICK=1 updates nothing
-	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick,--table docs/MUTANTS.md)
+mutants: $(TESTS) ## Break one rule after the other to see what notices; QUICK=1 simulates only what no test notices
+	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)
 
 $(FUZZES): $(TESTS)
 	@echo "Installing Atheris (once)" >&2

@@ -7,14 +7,11 @@ import os
 import sys
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import PatchError
 from tests.mutants.runner import Broken, Limits, Verdict, check_baseline, judge
 
-BEGIN, END = "<!-- begin mutants -->", "<!-- end mutants -->"  # where the table goes in a page
-HEADS = ("defect", "rule", "in", "checker of the simulator", "seeds", "test")
 NAME, RULE = max(len(mutant.name) for mutant in MUTANTS), max(len(mutant.rule) for mutant in MUTANTS)
 
 
@@ -30,19 +27,6 @@ def row(verdict: Verdict) -> str:
     return f"{mutant.name:{NAME}}  {mutant.rule:{RULE}}  {'; '.join(by) if verdict.caught else '-- SURVIVED: ' + '; '.join(by)}"
 
 
-def table(verdicts: Iterable[Verdict]) -> str:
-    """All of them in Markdown: which checker noticed after how many seeds, and which test."""
-    lines = ["| " + " | ".join(HEADS) + " |", "| --- | --- | --- | --- | ---: | --- |"]
-    for verdict in verdicts:
-        mutant = verdict.mutant
-        assert mutant is not None
-        seeds = str(verdict.seeds) if verdict.checker else f"({verdict.seeds})"
-        test = f"`{verdict.test}`" if verdict.test.startswith(("unit", "scenarios", "component")) else verdict.test
-        cells = (mutant.name, mutant.rule, f"`{mutant.file}`", verdict.checker or "–", seeds, test or "–")
-        lines.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
-    return "\n".join(lines) + "\n"
-
-
 def main(arguments: list[str]) -> int:
     """0: everything was noticed. 1: something survived. 2: a patch does not fit, or the code fails without any."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
@@ -50,7 +34,6 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--list", action="store_true", help="say which there are")
     parser.add_argument("--quick", action="store_true", help="leave the simulator out where a test has noticed")
     parser.add_argument("--no-tests", action="store_true", help="run the simulator alone")
-    parser.add_argument("--table", type=Path, metavar="FILE", help="write the table into this page, between its marks")
     parser.add_argument("--seeds", type=int, default=400, help="seeds of the simulator for each (default 400)")
     parser.add_argument("--seconds", type=float, default=90, help="time in the simulator for each (default 90)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
@@ -70,9 +53,6 @@ def main(arguments: list[str]) -> int:
     except (PatchError, Broken) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
-    if options.table:
-        page = options.table.read_text("utf-8")
-        options.table.write_text(between(page, table(verdicts), summary(verdicts)), "utf-8")
     return conclude(verdicts)
 
 
@@ -81,13 +61,6 @@ def shown(verdicts: Iterable[Verdict]) -> Iterable[Verdict]:
     for verdict in verdicts:
         print(row(verdict), flush=True)
         yield verdict
-
-
-def between(page: str, *parts: str) -> str:
-    """The page with the parts in place of what stands between its marks."""
-    head, _, rest = page.partition(BEGIN)
-    _, _, tail = rest.partition(END)
-    return head + BEGIN + "\n" + "\n".join(parts) + END + tail
 
 
 def summary(verdicts: list[Verdict]) -> str:

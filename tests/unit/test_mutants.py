@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mutants.__main__ import BEGIN, END, between, summary, table
+from tests.mutants.__main__ import row, summary
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import Mutant, PatchError
 from tests.mutants.runner import Verdict
@@ -52,14 +52,8 @@ def test_the_table_shows_what_detected_each_mutant_and_which_survived() -> None:
         Verdict(two, "unit/test_stream.py::test_b[x|y]", seeds=400),
         Verdict(three, seeds=400),
     ]
-    rows = table(verdicts).splitlines()[2:]
-    assert rows[0].endswith("| OneVote | 8 | `unit/test_stream.py::test_a` |")
-    assert rows[1].endswith("| – | (400) | `unit/test_stream.py::test_b[x\\|y]` |")
-    assert rows[2].endswith("| – | (400) | – |")
+    rows = list(map(row, verdicts))
+    assert rows[0].endswith("unit/test_stream.py::test_a; OneVote at seed 7, the 8. tried")
+    assert rows[1].endswith("unit/test_stream.py::test_b[x|y]; nothing in 400 seeds")
+    assert rows[2].endswith("SURVIVED: nothing in 400 seeds")
     assert summary(verdicts) == "3 mutants: 1 noticed by the simulator, 2 by tests, 1 survived.\n"
-
-
-def test_the_table_replaces_the_old_one() -> None:
-    page = between(f"before\n{BEGIN}\nold\n{END}\nafter\n", "new\n")
-    assert page == f"before\n{BEGIN}\nnew\n{END}\nafter\n"
-    assert between(page, "new\n") == page
