@@ -302,3 +302,12 @@ def test_the_last_engine_of_a_project_is_preferred_but_not_required(project):
     assert said == [], "it is what one expects"
     with pytest.raises(UsageError, match="Unknown engine 'podman'"):
         choice.select("podman", project, said.append)
+
+
+def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_path, capfd):
+    common = Common(file=tmp_path / "compose.yml", engine="local")
+    draft = drafted(common, {}, force=False)
+    for image, is_outdated in (draft.project.image, False), ("votesync-node:0123456789ab", True), ("mine:1", False):
+        common.file.write_text(draft.text.replace(draft.project.image, image) + "# edited\n")
+        drafted(common, {}, force=False)
+        assert (f"set `image` to {draft.project.image}" in capfd.readouterr().err) is is_outdated

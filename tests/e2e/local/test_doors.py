@@ -58,3 +58,12 @@ def test_an_insecure_cluster_is_called_so(make_cluster, tmp_path, words):
     access = tmp_path / "team.votesync"
     access.write_text(cluster.cli("access", "--host", "lab.example.org").stdout)
     cluster.cli("send", "--access", str(access), "local processes listen on loopback, whatever the file says")
+
+
+@pytest.mark.long
+def test_tls_is_turned_on_in_a_running_cluster(make_cluster):
+    cluster = make_cluster("secured", 3)
+    cluster.up("--messages", "5")
+    assert "Recreating the others at once" in cluster.cli("up", "--tls").stderr
+    cluster.await_clients()
+    cluster.judge()
