@@ -120,11 +120,13 @@ function connect(live) {
 function offer(live, said) {
   const orders = $("orders"), button = (text, act, title) => { const made = make("button", text, { type: "button", title }); made.onclick = act; orders.append(made); return made; };
   orders.hidden = false; orders.replaceChildren();
-  button("Kill the leader", () => acts.order("kill", ["leader"]), "The others elect a new one");
+  const hasLeader = !live.isForeign || run.rounds.some((round) => round.leader !== null);
+  if (hasLeader) button("Kill the leader", () => acts.order("kill", ["leader"]), "The others elect a new one");
   button("Split the cluster", () => acts.order("partition", ["minority"]), "The leader and some others are cut off from the majority");
-  button("Split the vote", () => acts.order("split-vote"), "The leader dies while the links are slow, so several nodes stand for election at once");
+  if (hasLeader) button("Split the vote", () => acts.order("split-vote"), "The leader dies while the links are slow, so several nodes stand for election at once");
   button("Heal", () => acts.order("recover"), "Start all nodes, and heal all faults");
   const lessons = button("Lessons", () => { const box = lessons.getBoundingClientRect(); menu.open("Play a lesson", live.lessons.map(([name, summary]) => [summary, () => { menu.close(); acts.post("lesson", { op: "start", name }); }]), box.left, box.bottom + 6, lessons); }, "Six short ones, on this cluster");
+  lessons.hidden = !hasLeader;
   if (said.guests) {
     $("share").hidden = false;
     $("share").onclick = () => { const [size, path] = said.code, svg = shape("svg", { viewBox: `0 0 ${size} ${size}`, role: "img", "aria-label": `A code for ${said.guests}` }); shape("path", { d: path, stroke: "#000", "stroke-width": 1 }, svg); $("picture").replaceChildren(svg); $("address").textContent = said.guests; $("code").showModal(); };

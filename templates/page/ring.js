@@ -44,7 +44,7 @@ const ring = {
     const width = this.svg.clientWidth || 800, height = this.svg.clientHeight || 500, n = run.nodes;
     this.svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
     const room = Math.min(width * 0.82, height);
-    this.size = Math.max(13, Math.min(58, room * (n <= 5 ? 0.115 : 0.115 * Math.sqrt(6 / n))));
+    this.size = Math.max(13, Math.min(58, room * (n <= 5 ? 0.115 : 0.115 * (5 / n) ** 0.7)));
     const across = Math.min(width / 2 - this.size - 26, height * 0.68), up = height / 2 - this.size - 36;
     this.places = Array.from({ length: n }, (_, i) => { const angle = 2 * Math.PI * i / n - Math.PI / 2; return n === 1 ? [width / 2, height / 2] : [width / 2 + across * Math.cos(angle), height / 2 + 8 + up * Math.sin(angle)]; });
     for (const { a, b, wire, touch, sign } of this.links.values()) {

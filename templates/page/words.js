@@ -30,7 +30,7 @@ const sentences = {
     if (look.isDecided) return `${who} has ${number(needed)} of ${number(run.nodes)} votes, and leads term ${moment.term}.`;
     return `${who} has heard of no leader for too long. It asks for votes in term ${moment.term}.`;
   },
-  down: (moment) => `Node ${moment.nodes[0]} is down. ${moment.wasLeader ? "It was the leader, so nothing can be decided until there is another one." : "The others go on without it, as long as they are a majority."}`,
+  down: (moment) => `Node ${moment.nodes[0]} is down. ${data.live?.isForeign ? "Do the others go on without it?" : moment.wasLeader ? "It was the leader, so nothing can be decided until there is another one." : "The others go on without it, as long as they are a majority."}`,
   heal: (moment, look) => `${moment.text.includes("cut") && !look.links.size ? "The network is whole again" : first(moment.text)}.`,
   violation: (broken) => `A promise is broken: ${broken.text}.`,
 };

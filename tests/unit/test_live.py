@@ -191,6 +191,15 @@ def test_a_node_that_was_frozen_by_hand_is_told() -> None:
     assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
 
 
+def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
+    chronicle, rows = Chronicle(lambda *_: [], range(3)), []
+    chronicle.zero = 0
+    for second, verb, is_down in ((1, "kill", True), (2, "start", False)):
+        rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": verb, "what": "cluster_sync_2"}).encode())
+        chronicle.did(deeds_of(rows))
+        assert [(band[0], band[3], band[6]) for band in chronicle.take(second).between["bands"]] == [(1, "down", is_down)]
+
+
 def test_an_idle_node_dies_when_the_others_lose_it():
     maker = RunMaker(3)
     maker.now += 60_000_000

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.timeline.diagram import Timeline, live_picture
+from votesync_cli.insight.timeline.diagram import Band, Timeline, live_picture
 from votesync_cli.insight.timeline.page import ShownMessage, between, entries, round_rows
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.events import AboutRound, Event, Start
@@ -81,15 +81,17 @@ class Chronicle:
         events = sorted([*self._happenings, *self._open, *self._latest.values()], key=lambda event: event.seq)
         recording = from_events(list({id(event): event for event in events}.values()), self._base, self._nodes)
         self._has_news = False
-        if not recording.events:
+        times = [*(event.t for event in recording.events), *(deed.at(recording.base) + 1 for deed in self.deeds)]
+        if not recording.events and self.zero is None:  # the axis begins with the first event or message
             return News(grown, None, self.end)
         if self.zero is None:
-            self.zero, self._base = recording.events[0].t, recording.base
-        last = max([recording.events[-1].t, *(deed.at(recording.base) + 1 for deed in self.deeds)])  # idle nodes log nothing
+            self.zero, self._base = times[0], recording.base
+        last = max([self.zero, *times])
         recording.paused = pauses(self.deeds, recording.base, last)
         self.end = max(self.end, last - self.zero)
         ready = self._ready(recording, now)
         self.picture = live_picture(recording, ready, self.zero, last)
+        self.picture.bands += self._silent_deaths(recording, last)
         rows = round_rows(self.picture, {index: _entries(trace, self._lines) for index, trace in ready.items()})
         if ready:
             self._done = max(ready)
@@ -106,6 +108,16 @@ class Chronicle:
             return []
         picture = live_picture(recording, {number: trace}, self.zero, recording.events[-1].t)
         return round_rows(picture, {number: _entries(trace, lines)})
+
+    def _silent_deaths(self, recording: Recording, last: int) -> list[Band]:
+        """Of nodes that keep no vote log, only the deeds show that they were killed or stopped."""
+        zero, nodes = self.picture.zero, recording.nodes
+        silent = {*nodes} - {event.node for event in recording.events if isinstance(event, Start | AboutRound)}
+        return [
+            Band(nodes.index(node), max(0, since - zero), until - zero, "down", f"node {node} was down", is_open=until >= last)
+            for since, until, node in pauses(self.deeds, recording.base, last, ("kill", "stop"))
+            if node in silent and until >= zero
+        ]
 
     def _ready(self, recording: Recording, now: float) -> Mapping[int, RoundTrace]:
         heard: dict[int, float] = {}

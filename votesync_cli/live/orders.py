@@ -57,8 +57,9 @@ def _order(common: Common, verb: str, words: Sequence[str]) -> str:
 
 
 def _split_cluster(common: Common) -> str:
-    """Cut off the largest minority that includes the leader."""
-    ids, first = standing(common)
+    """Cut off the largest minority that includes the leader, if there is one."""
+    with open_project(common) as (engine, project):
+        ids, first = [node.id for node in project.nodes], leader(ask_nodes(engine, project, 2.0)) or 0
     others = [node for node in ids if node != first]
     minority = sorted([first, *others[: max(0, (len(ids) - 1) // 2 - 1)]])
     start_fault(common, ["partition", ",".join(map(str, minority))])

@@ -233,13 +233,13 @@ def deeds_of(lines: Iterable[bytes]) -> list[Deed]:
     return out
 
 
-def pauses(deeds: Iterable[Deed], base: int | None, end: int) -> list[tuple[int, int, int]]:
-    """(start, end, node) for each pause; one that was never ended lasts until `end`."""
+def pauses(deeds: Iterable[Deed], base: int | None, end: int, verbs: Sequence[str] = ("pause",)) -> list[tuple[int, int, int]]:
+    """(start, end, node) for each pause, or other absence that `verbs` begin. One that was never ended lasts until `end`."""
     spans = []
     paused: dict[int, int] = {}
     for deed in deeds:
         t, node = deed.at(base), deed.node
-        if node is not None and deed.verb == "pause":
+        if node is not None and deed.verb in verbs:
             paused.setdefault(node, t)
         elif node is not None and node in paused:
             spans.append((paused.pop(node), t, node))
