@@ -1,5 +1,6 @@
 """One cluster on three hosts: it loses the network of one host and then another host for good, and its file is right."""
 
+import json
 import os
 import subprocess
 import sys
@@ -78,3 +79,18 @@ def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three
     assert len(recreated) == 3
     lab.grows("after the upgrade")
     lab.finish()
+
+
+@pytest.mark.long
+def test_journals_are_compacted_on_three_hosts_and_their_copies_here_shrink_too(three, tmp_path):
+    lab = Lab(three, tmp_path)
+    lab.up("--keep", "recent")
+    small = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": "8192"}} for number in (1, 2, 3)}
+    (lab.directory / "compose.override.yml").write_text(json.dumps({"services": small}))
+    lab.votesync("up")
+    lab.grows("past two checkpoints", 20_000)
+    lab.votesync("verify")
+    lab.votesync("replace", "1")
+    lab.grows("past two more", 20_000)
+    lab.finish(lost_votes=True)
+    assert len(list(lab.directory.glob(".votesync/data/cluster_sync_1/journal/*.base"))) == 1

@@ -197,18 +197,25 @@ class SwarmEngine(Engine):
         there = [service for service in project.services if service.name in existing]
         missing = dict[str, str]()
         for is_wanted in (mirror.is_history, _is_journal, _is_output):
-            missing |= self._fetch(project, there, is_wanted)
+            problems = self._fetch(project, there, is_wanted)
+            if problems and is_wanted is _is_journal:  # a node may have deleted or renamed a file since it listed it
+                problems = self._fetch(
+                    project, [one for one in there if one.name in problems.keys() - missing.keys()], is_wanted
+                )
+            missing |= problems
         return list(missing.values())
 
     def _fetch(self, project: ComposeProject, services: Sequence[Service], is_wanted: Callable[[str], bool]) -> dict[str, str]:
-        """Copy the files with a `is_wanted` name; returns why some could not be copied, by service."""
+        """Copy the files whose names are wanted; returns why some could not be copied, by service."""
         listings = each([service.name for service in services], lambda name: self._listed(project, name))
-        furthest: dict[
-            Path, tuple[Service, RemoteFile]
-        ] = {}  # where all nodes write one file, each has its own copy of it here
+        furthest: dict[Path, tuple[Service, RemoteFile]] = {}  # several nodes' copies may have one place here
         for service in services:
             files = listings[service.name]
-            for file in files if not isinstance(files, VotesyncError) else ():
+            if isinstance(files, VotesyncError):
+                continue
+            if is_wanted is _is_journal:
+                mirror.drop_deleted(service, files)
+            for file in files:
                 target = mirror.target_of(project, service, file.name) if is_wanted(file.name) else None
                 if target is not None and (target not in furthest or file.size > furthest[target][1].size):
                     furthest[target] = service, file
@@ -552,4 +559,4 @@ def _is_output(name: str) -> bool:
 
 
 def _is_journal(name: str) -> bool:
-    return name.startswith("data/journal/")
+    return name.startswith(mirror.JOURNAL) and not name.endswith(".tmp")

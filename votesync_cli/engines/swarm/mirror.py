@@ -20,6 +20,7 @@ from votesync_cli.engines.swarm.link import SupervisorLink
 from votesync_cli.project.project_files import HISTORY, give, make_directory, unusable
 from votesync_cli.project.services import ComposeProject, Service
 
+JOURNAL = "data/journal/"
 OUTPUT = "shared/output.txt"
 _ROUND = 2.0  # seconds in which a round is written to its end, also if its writer fails
 _OVERLAP = 256  # bytes that tell whether a log still goes on where its copy ends
@@ -101,6 +102,15 @@ def target_of(project: ComposeProject, service: Service, name: str) -> Path | No
     if directory is None or not rest or ".." in rest.split("/"):
         return None
     return directory / rest
+
+
+def drop_deleted(service: Service, files: list[RemoteFile]) -> None:
+    """Delete the copies of segments and checkpoints that a node has replaced by newer checkpoints."""
+    names = {file.name.removeprefix(JOURNAL) for file in files if file.name.startswith(JOURNAL)}
+    if service.data_dir is not None and any(name.endswith(".index") for name in names):
+        for copy in service.data_dir.glob("journal/[0-9]*"):
+            if copy.name not in names:
+                copy.unlink(missing_ok=True)
 
 
 def is_history(name: str) -> bool:
