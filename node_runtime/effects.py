@@ -31,8 +31,8 @@ from node_runtime.core.steps import (
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import FileDiskError, SharedFileError
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round
+from node_runtime.protocol.round_codec import rendered
 
 COMPARE_BYTES = 4 * 1024 * 1024
 SCRUB_BYTES = 256 * 1024

@@ -13,9 +13,9 @@ from node_runtime.disk.shared_file import MARK_DIR, PrefixCheck, SharedFile, cla
 from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import HardState, Round
+from node_runtime.protocol.round_codec import rendered
 
 
 def open_node(

@@ -14,8 +14,8 @@ from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.rounds import build_round, check_round, split, summary
 from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, Progress
 from node_runtime.core.steps import LinkChanged, Persisted
-from node_runtime.protocol.codec import encode_member_round
 from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, No, NodeId, Policy, Round, Vote
+from node_runtime.protocol.round_codec import encode_member_round
 
 MAX_BALLOT_BYTES = 256 * 1024
 MAX_IN_FLIGHT = 8 * 1024 * 1024  # bytes of rounds that a peer has not confirmed; what a link of 300 Mbit/s holds in 200 ms

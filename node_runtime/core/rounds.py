@@ -16,8 +16,8 @@ from typing import Any
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.budget import GATHERED
-from node_runtime.protocol.codec import encode_round
 from node_runtime.protocol.messages import MAX_MESSAGE, Message, No, NodeId, Policy, Round, Turn, new_turn
+from node_runtime.protocol.round_codec import encode_round
 
 MAX_ROUND_BYTES = 1024 * 1024
 MOST_GATHERED = 2 * GATHERED

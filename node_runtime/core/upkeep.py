@@ -14,7 +14,7 @@ from __future__ import annotations
 from node_runtime.core.election import stand_aside
 from node_runtime.core.state import CoreState, FileState, Leader
 from node_runtime.core.steps import Compare, Compared, Copied, Copy, FileSynced
-from node_runtime.protocol.codec import rendered
+from node_runtime.protocol.round_codec import rendered
 
 RETRY_FIRST = 50_000
 RETRY_MOST = 2_000_000

@@ -42,8 +42,8 @@ from node_runtime.disk.storage import (
 from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError, JournalFull, JournalGone, NodeError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.codec import pack_rounds, unpack_rounds
 from node_runtime.protocol.messages import HardState, Round
+from node_runtime.protocol.round_codec import pack_rounds, unpack_rounds
 
 __all__ = ["HardState", "Journal"]
 

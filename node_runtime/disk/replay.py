@@ -16,8 +16,8 @@ from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, 
 from node_runtime.disk.index import Resume, RoundMap
 from node_runtime.disk.storage import Storage, create_durably, opened, write_all, write_zeros
 from node_runtime.errors import JournalError, PeerProtocolError
-from node_runtime.protocol.codec import unpack_rounds
 from node_runtime.protocol.messages import Round
+from node_runtime.protocol.round_codec import unpack_rounds
 
 _NAME = re.compile(r"(\d{8})\.log\Z")
 _COPY = 1024 * 1024

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from node_runtime.errors import PeerProtocolError
-from node_runtime.protocol.codec import pack_rounds, unpack_rounds
 from node_runtime.protocol.messages import Round
+from node_runtime.protocol.round_codec import pack_rounds, unpack_rounds
 
 CHECKPOINT_VERSION = 1
 _MAGIC = b"VSCP"

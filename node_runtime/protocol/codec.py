@@ -1,50 +1,38 @@
-"""Messages to bytes and back: the only place that knows the encoding (docs/PROTOCOL.md).
+"""The frames between nodes, to bytes and back (docs/PROTOCOL.md); `round_codec` has the rounds in them.
 
-Integers are little-endian. A round is a header, its sessions, four columns of integers and the blocks, so that
-a follower checks and stores it without touching the messages one by one. Every length is checked against what
-is left before memory is taken (rule 51).
+Integers are little-endian. Every length is checked against what is left before memory is taken (rule 51).
 """
 
 from __future__ import annotations
 
-import hashlib
-import re
 import struct
 import zlib
 from array import array
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable
 from itertools import accumulate
 from operator import attrgetter
 from typing import NamedTuple
 
 from node_runtime.errors import PeerProtocolError, PeerVersionError
-from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
-    DIGEST_SIZE,
-    KEY_SIZE,
     LEVEL,
     MAX_NODES,
     MAX_SEQ,
     MAX_TIME,
     Ballot,
     Compacted,
-    Digest,
     Fetch,
     Forward,
     Grant,
     Invite,
     Joins,
-    Member,
     Message,
     No,
     PeerMessage,
     Piece,
-    Policy,
     ReadReply,
     ReadRequest,
-    Round,
     TakeOver,
     TurnRefused,
     Vote,
@@ -52,8 +40,8 @@ from node_runtime.protocol.messages import (
     VoteRequest,
     Written,
     new_message,
-    new_span,
 )
+from node_runtime.protocol.round_codec import decode_members, encode_members, pack_rounds, read_rounds
 from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
 
 PROTOCOL_VERSION = 4
@@ -62,10 +50,7 @@ EARLY_VERSION = 2  # of the first release: its nodes say hello in their own vers
 MAGIC = b"VS"
 _TLS = b"\x16\x03"  # how a connection with TLS begins
 MAX_FRAME = 8 * 1024 * 1024
-MAX_ROUND_MESSAGES = 65_536
 
-_ROUND = struct.Struct("<QQ16sBQQHI")
-_SPAN = struct.Struct("<QI")
 _BATCH = struct.Struct("<QHI")
 FRAME = struct.Struct("<2sBB8sHII")  # magic, version, type, cluster tag, sender, length, checksum
 _HEAD = struct.Struct("<2sBB8sHI")  # the part of it that the checksum covers
@@ -81,8 +66,7 @@ _WELCOME = struct.Struct(
 MAX_REASON = 400  # bytes of the sentence in a refusal
 _U32 = struct.Struct("<I")
 _NOTHING = struct.Struct("")
-_POLICIES, _REASONS = tuple(Policy), tuple(No)
-_ADDRESS = re.compile(rb"[A-Za-z0-9_.:\[\]-]*\Z")
+_REASONS = tuple(No)
 _time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
 
 _VOTE_REQUEST = struct.Struct("<QQQ??")
@@ -99,153 +83,8 @@ _COMPACTED = struct.Struct("<QQ16s")
 _TRANSFER = struct.Struct("<QQQQ")  # term, checkpoint, offset, and a size
 _FURTHEST = 1 << 53  # offset that may be asked for
 _JOINS = struct.Struct("<Q16s")
-_MEMBER = struct.Struct("<B?16sB")  # seat, whether it votes, journal, length of the address
 _ADDED = {1: 1, 2: 16, 4: 16}  # bytes that messages of these types have gained since the early version, all at the end
 _EARLY_KINDS = 9  # types below this are as old as that
-_LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the members names a kind of round (docs/decisions/0011)
-_LEVEL = bytes((254, LEVEL))  # in front of the members and of an expelled key: the log has this level from here on
-_EXPELLED = b"\xff"  # in front of the members, where a seat would be: an expelled key follows
-
-
-# --- rounds ---
-
-
-def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[Message]) -> Round:
-    """Make a round of messages that are sorted already and whose sessions' numbers have no gaps."""
-    names = list(map(_session_of, messages))
-    lengths_of = Counter(names)
-    first_of = dict(zip(reversed(names), map(_seq_of, reversed(messages)), strict=True))
-    sessions = tuple([new_span((name, first_of[name], length)) for name, length in lengths_of.items()])
-    place_of = dict(zip(lengths_of, range(len(lengths_of)), strict=True))
-    times, nodes = array("q", map(_time_of, messages)), array("H", map(_node_of, messages))
-    session_of = array("I", map(place_of.__getitem__, names))
-    texts = list(map(_block_of, messages))
-    lengths = array("I", map(len, texts))
-    written = sum(lengths)
-    size = written + len(SEPARATOR) if messages else 0
-    head = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions), len(times))
-    spans = [name_bytes(name) + _SPAN.pack(first, length) for name, first, length in sessions]
-    encoded = b"".join((head, *spans, column_bytes(times, nodes, session_of, lengths), *texts))
-    return Round(
-        index, term, parent, policy, offset, size, offset + size, len(times), sessions, times, nodes, session_of, lengths,
-        len(encoded) - written, encoded, digest_of(encoded),
-    )  # fmt: skip
-
-
-def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
-    """The round behind `last` that changes who the members are: no messages, and the whole new list in place of blocks.
-
-    In front of the list is the key of a node that leaves, if it is to open nothing any more.
-    """
-    index, offset, none = last.index + 1, last.end, array("I")
-    encoded = _ROUND.pack(index, term, last.digest, last.policy, offset, 0, 0, 0)
-    encoded += (_LEVEL if level else b"") + (_EXPELLED + expelled if expelled else b"") + _encode_members(members)
-    return Round(
-        index, term, last.digest, last.policy, offset, 0, offset, 0, (), array("q"), array("H"), none, none, len(encoded),
-        encoded, digest_of(encoded), members, expelled, level,
-    )  # fmt: skip
-
-
-def _encode_members(members: Iterable[Member]) -> bytes:
-    """Members one behind the other, as a round or an invitation ends with them."""
-    return b"".join(
-        _MEMBER.pack(seat, voter, journal, len(address)) + address.encode("ascii") for seat, journal, voter, address in members
-    )
-
-
-def _decode_members(data: bytes) -> tuple[Member, ...]:
-    """The members that fill `data`, at least one voter among them, their seats ascending.
-
-    Raises: PeerProtocolError.
-    """
-    members: list[Member] = []
-    at = 0
-    while at < len(data):
-        if len(data) - at < _MEMBER.size:
-            raise PeerProtocolError("a list of members is cut short")
-        seat, voter, journal, length = _MEMBER.unpack_from(data, at)
-        at += _MEMBER.size
-        address = data[at : at + length]
-        at += length
-        if len(address) != length or not _ADDRESS.match(address):
-            raise PeerProtocolError("a member has no valid address")
-        members.append(Member(seat, journal, voter, address.decode("ascii")))
-    seats = [member.seat for member in members]
-    if seats != sorted(set(seats)) or not any(member.voter for member in members) or max(seats) >= MAX_NODES:
-        raise PeerProtocolError("a list of members contradicts itself")
-    return tuple(members)
-
-
-def decode_round(encoded: bytes) -> Round:
-    """Read one round and check that its parts fit together.
-
-    Raises: PeerProtocolError.
-    """
-    reader = Reader(encoded)
-    index, term, parent, policy, offset, size, session_count, count = reader.take(_ROUND)
-    if policy >= len(_POLICIES):
-        raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
-    if count > MAX_ROUND_MESSAGES:
-        raise PeerProtocolError("a round's header is out of bounds")
-    sessions = tuple(map(new_span, reader.names(session_count, _SPAN)))
-    times, nodes, session_of, lengths = reader.columns("qHII", count)
-    body = reader.at
-    members: tuple[Member, ...] = ()
-    expelled, level = b"", 0
-    if not count and body < len(encoded):
-        (members, expelled, level), body = _decode_change(index, encoded[body:]), len(encoded)
-    written = len(encoded) - body
-    tally = Counter(session_of)
-    impossible = [name for name, first, length in sessions if not 0 < first <= first + length - 1 <= MAX_SEQ]
-    whole = (
-        sum(lengths) == written
-        and size == (written + len(SEPARATOR) if count else 0)
-        and len(tally) == session_count
-        and [tally[place] for place in range(session_count)] == [length for _, _, length in sessions]
-        and not impossible
-        and (not count or (max(nodes) < MAX_NODES and min(times) >= 0 and max(times) <= MAX_TIME and min(lengths) > 0))
-    )
-    if not whole or len({name for name, _, _ in sessions}) != session_count:
-        raise PeerProtocolError(f"round {index} contradicts itself")
-    return Round(
-        index, term, parent, _POLICIES[policy], offset, size, offset + size, count, sessions, times, nodes, session_of,
-        lengths, body, encoded, digest_of(encoded), members, expelled, level,
-    )  # fmt: skip
-
-
-def _decode_change(index: int, data: bytes) -> tuple[tuple[Member, ...], bytes, int]:
-    """Members, expelled key and level of a round without messages."""
-    level, expelled = 0, b""
-    if data.startswith(_LEVEL):
-        level, data = LEVEL, data[len(_LEVEL) :]
-    if data.startswith(_EXPELLED):
-        expelled, data = data[1 : 1 + KEY_SIZE], data[1 + KEY_SIZE :]
-    if data[:1] >= _LATER:
-        raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
-    return _decode_members(data), expelled, level
-
-
-def digest_of(encoded: bytes) -> Digest:
-    """The digest of a round; it covers the parent's digest, so it covers the whole log so far (rule 16)."""
-    return hashlib.sha256(encoded).digest()[:DIGEST_SIZE]
-
-
-def messages_of(round_: Round) -> Iterator[Message]:
-    """The messages of a round, one by one, in order."""
-    expected = [span.first for span in round_.sessions]
-    start = round_.body
-    for time, node, place, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
-        yield Message(time, node, round_.sessions[place].session, expected[place], round_.encoded[start : start + length])
-        start += length
-        expected[place] += 1
-
-
-def rendered(round_: Round) -> bytes:
-    """The bytes of a round in the shared file."""
-    return round_.blocks + SEPARATOR if round_.size else b""
-
-
-# --- frames ---
 
 
 class Frame(NamedTuple):
@@ -420,35 +259,23 @@ def _frame(tag: bytes, sender: int, kind: int, payload: bytes, version: int = PR
 
 def _encode_ballot(ballot: Ballot) -> bytes:
     head = _BALLOT.pack(
-        ballot.term, ballot.request, ballot.prev_index, ballot.prev_term, ballot.prev_digest, ballot.decided, ballot.written,
-        ballot.synced, len(ballot.rounds),
-    )  # fmt: skip
+        ballot.term,
+        ballot.request,
+        ballot.prev_index,
+        ballot.prev_term,
+        ballot.prev_digest,
+        ballot.decided,
+        ballot.written,
+        ballot.synced,
+        len(ballot.rounds),
+    )
     return b"".join([head, *pack_rounds(ballot.rounds)])
-
-
-def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
-    """Rounds one behind the other, each with its length in front: in pieces, to be copied only once."""
-    return [piece for round_ in rounds for piece in (_U32.pack(len(round_.encoded)), round_.encoded)]
-
-
-def _unpack_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
-    rounds = [decode_round(bytes(reader.chunk())) for _ in range(count)]
-    reader.end()
-    return tuple(rounds)
-
-
-def unpack_rounds(data: bytes, count: int) -> tuple[Round, ...]:
-    """The rounds whose pieces `pack_rounds` made.
-
-    Raises: PeerProtocolError.
-    """
-    return _unpack_rounds(Reader(data), count)
 
 
 def _decode_ballot(payload: memoryview) -> Ballot:
     reader = Reader(payload)  # type: ignore[arg-type]  # for structs and chunks, a view will do
     term, request, prev_index, prev_term, prev_digest, decided, written, synced, count = reader.take(_BALLOT)
-    rounds = _unpack_rounds(reader, count)
+    rounds = read_rounds(reader, count)
     return Ballot(term, request, prev_index, prev_term, prev_digest, decided, written, synced, rounds)
 
 
@@ -459,9 +286,12 @@ def _encode_forward(forward: Forward) -> bytes:
     place_of = dict(zip(names, range(len(names)), strict=True))
     texts = list(map(_block_of, messages))
     columns = (
-        array("q", map(_time_of, messages)), array("H", map(_node_of, messages)),
-        array("I", map(place_of.__getitem__, sessions)), array("Q", map(_seq_of, messages)), array("I", map(len, texts)),
-    )  # fmt: skip
+        array("q", map(_time_of, messages)),
+        array("H", map(_node_of, messages)),
+        array("I", map(place_of.__getitem__, sessions)),
+        array("Q", map(_seq_of, messages)),
+        array("I", map(len, texts)),
+    )
     head = [_BATCH.pack(forward.term, len(names), len(messages)), *map(name_bytes, names)]
     return b"".join((*head, column_bytes(*columns), *texts))
 
@@ -504,7 +334,7 @@ def _decode_vote(payload: memoryview) -> Vote:
 
 def _decode_invite(payload: memoryview) -> Invite:
     (term,) = _TERM.unpack(payload[: _TERM.size])
-    return Invite(term, _decode_members(bytes(payload[_TERM.size :])))
+    return Invite(term, decode_members(bytes(payload[_TERM.size :])))
 
 
 def _decode_fetch(payload: memoryview) -> Fetch:
@@ -530,7 +360,7 @@ _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     TurnRefused: (8, lambda m: _REFUSED.pack(m.term, m.round, m.turn, m.attempt, m.short)),
     ReadRequest: (9, lambda m: _READ_REQUEST.pack(m.term, m.number)),
     ReadReply: (10, lambda m: _READ_REPLY.pack(m.term, m.number, m.round, m.digest)),
-    Invite: (11, lambda m: _TERM.pack(m.term) + _encode_members(m.members)),
+    Invite: (11, lambda m: _TERM.pack(m.term) + encode_members(m.members)),
     Joins: (12, lambda m: _JOINS.pack(m.term, m.journal)),
     TakeOver: (13, lambda m: _TERM.pack(m.term)),
     Compacted: (14, lambda m: _COMPACTED.pack(m.term, m.round, m.digest)),

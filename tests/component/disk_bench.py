@@ -11,8 +11,8 @@ from typing import Protocol
 from node_runtime.disk.journal import HardState, Journal
 from node_runtime.disk.storage import OsStorage, Storage
 from node_runtime.protocol.blocks import native_body, render_block
-from node_runtime.protocol.codec import encode_round
 from node_runtime.protocol.messages import GENESIS, Message, Policy, Round
+from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.disk import SimDisk
 
 TAG = b"cluster1"

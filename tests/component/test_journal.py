@@ -11,8 +11,8 @@ from node_runtime.disk.frames import Owner, encode_frame
 from node_runtime.disk.journal import HardState
 from node_runtime.disk.term_file import SLOT_BYTES
 from node_runtime.errors import JournalError, JournalGone, NewerFormatError
-from node_runtime.protocol.codec import pack_rounds
 from node_runtime.protocol.messages import Round
+from node_runtime.protocol.round_codec import pack_rounds
 from tests.component.disk_bench import SEGMENT, TAG, Bench, OsBench, SimBench, fill, make_rounds, open_journal
 
 

@@ -12,8 +12,8 @@ import pytest
 from node_runtime.disk.frames import Owner, encode_promised
 from node_runtime.disk.journal import HardState
 from node_runtime.errors import JournalError
-from node_runtime.protocol.codec import encode_member_round
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, Member, Round
+from node_runtime.protocol.round_codec import encode_member_round
 from tests.component.disk_bench import TAG, Bench, OsBench, SimBench, fill, make_rounds, open_journal
 
 Damage = Callable[[bytes], bytes]

@@ -13,7 +13,7 @@ import pytest
 from node_runtime.disk.shared_file import PrefixCheck, Repair, SharedFile, claim
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import FileDiskError, NewerFormatError, SharedFileError
-from node_runtime.protocol.codec import rendered
+from node_runtime.protocol.round_codec import rendered
 from tests.component.disk_bench import Bench, OsBench, SimBench, make_rounds
 
 

@@ -20,7 +20,7 @@ from node_runtime.net.faults import FaultPanel, LinkFaults
 from node_runtime.net.native_protocol import NativeTalk
 from node_runtime.net.text_protocol import PREFIX, TextTalk
 from node_runtime.protocol import blocks as records
-from node_runtime.protocol import codec, votelog
+from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
@@ -45,7 +45,7 @@ class Desk:
     def submit(self, messages: list[Message], client: Any) -> None:
         """Every accepted message can be encoded (rule 38)."""
         for message in messages:
-            codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [message])
+            round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [message])
             assert message.block.count(b"\n") == 2, "a message never forges a block"
         self.submitted += messages
 
@@ -108,10 +108,10 @@ def round_(data: bytes) -> None:
         bad[place % len(bad)] = value
     for encoded in (data, bytes(bad)):
         try:
-            found = codec.decode_round(encoded)
+            found = round_codec.decode_round(encoded)
         except PeerProtocolError:
             continue
-        messages = list(codec.messages_of(found))
+        messages = list(round_codec.messages_of(found))
         assert b"".join(message.block for message in messages) == found.blocks
 
 

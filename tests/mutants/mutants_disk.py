@@ -199,7 +199,7 @@ MUTANTS = (
     Mutant(
         "a round may contradict itself",
         "38",
-        "protocol/codec.py",
+        "protocol/round_codec.py",
         "    if not whole or len({name for name, _, _ in sessions}) != session_count:\n",
         "    if False:\n",
         (HOSTILE,),

@@ -13,7 +13,7 @@ from node_runtime.disk.frames import (
     encode_segment_header,
     owner_of,
 )
-from node_runtime.protocol.codec import encode_round, messages_of, pack_rounds, rendered, unpack_rounds
+from node_runtime.protocol.round_codec import encode_round, messages_of, pack_rounds, rendered, unpack_rounds
 from tests.released.replay import unpack
 
 

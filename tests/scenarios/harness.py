@@ -29,8 +29,8 @@ from node_runtime.core.steps import (
     TurnDone,
     WriteTurn,
 )
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import Ballot, HardState, Message, PeerMessage, Policy, Round
+from node_runtime.protocol.round_codec import rendered
 
 MILLI = 1000
 TIMING = Timing(400 * MILLI, 800 * MILLI, 80 * MILLI, 250 * MILLI, 10 * MILLI, 5000 * MILLI)

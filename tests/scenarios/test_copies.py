@@ -6,8 +6,8 @@ import pytest
 
 from node_runtime.core.steps import FileShort
 from node_runtime.core.upkeep import AT_ONCE
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import Ballot, Grant, Policy, Written
+from node_runtime.protocol.round_codec import rendered
 from node_runtime.status import health_of
 from tests.scenarios.harness import Group
 from tests.scenarios.test_file import three, truth

@@ -15,9 +15,9 @@ from node_runtime.core.steps import Compared, Input, Received, Submitted
 from node_runtime.disk.shared_file import REPLACED
 from node_runtime.effects import Duties
 from node_runtime.errors import DiskError, SharedFileError
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import No, NodeId, PeerMessage, Vote, VoteReply, VoteRequest, Written
+from node_runtime.protocol.round_codec import rendered
 from node_runtime.startup import open_node
 from node_runtime.status import health_of
 from tests.scenarios.harness import MILLI, heartbeat

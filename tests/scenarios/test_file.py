@@ -8,8 +8,8 @@ from node_runtime.core.intake import Accepted
 from node_runtime.core.log import Log
 from node_runtime.core.state import Follower
 from node_runtime.core.steps import Compare, Compared, Persisted, Received, Submitted
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import Grant, HardState, No, TurnRefused, Vote, VoteReply
+from node_runtime.protocol.round_codec import rendered
 from node_runtime.status import health_of
 from tests.scenarios.harness import MILLI, Group, heartbeat, solo, step
 from tests.scenarios.transcript import turns

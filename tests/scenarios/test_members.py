@@ -7,7 +7,6 @@ import pytest
 from node_runtime.core.members import expelled, is_step, objection
 from node_runtime.core.state import Change
 from node_runtime.core.steps import AddMember, HandOver, LinkBusy, RemoveMember
-from node_runtime.protocol.codec import decode_round, encode_member_round
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     Ballot,
@@ -22,6 +21,7 @@ from node_runtime.protocol.messages import (
     VoteReply,
     VoteRequest,
 )
+from node_runtime.protocol.round_codec import decode_round, encode_member_round
 from node_runtime.status import health_of
 from tests.scenarios.harness import Group, Peer, step
 from tests.unit.node_maker import msg

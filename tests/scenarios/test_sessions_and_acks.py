@@ -15,7 +15,7 @@ from tests.unit.node_maker import chain, log_of, msg, noops
 
 def placed(group: Group) -> list[tuple[str, int]]:
     """Every (session, seq) in the log of node 0, in order."""
-    from node_runtime.protocol.codec import messages_of
+    from node_runtime.protocol.round_codec import messages_of
 
     log = group.peers[0].state.log
     rounds: list[Round] = [log.round(index) for index in range(1, log.decided + 1)]

@@ -8,8 +8,8 @@ import pytest
 
 from node_runtime.core.intake import Accepted
 from node_runtime.core.steps import LinkChanged, Submitted, TurnDone
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import Ballot, Grant, NodeId, PeerMessage, Policy, Round, TurnRefused, Vote, Written
+from node_runtime.protocol.round_codec import rendered
 from tests.scenarios.harness import MILLI, Group, Peer, heartbeat, solo, step
 from tests.scenarios.transcript import script, transcript, turns
 from tests.unit.node_maker import chain, log_of, msg

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from node_runtime.core.steps import WriteTurn
-from node_runtime.protocol.codec import encode_round, messages_of
 from node_runtime.protocol.messages import Ballot, Message, Round, VoteReply, VoteRequest
+from node_runtime.protocol.round_codec import encode_round, messages_of
 from tests.simulation.checkers import Violation
 from tests.simulation.log_checkers import MajorityHolds
 from tests.simulation.node_disk import OUTPUT

@@ -15,8 +15,8 @@ from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, Fetched, Received, RemoveMember
 from node_runtime.errors import ConfigError, JournalError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
-from node_runtime.protocol.codec import encode_member_round
 from node_runtime.protocol.messages import LEVEL, THE_FILE, Ballot, Fetch, Member, Piece, Policy
+from node_runtime.protocol.round_codec import encode_member_round
 from node_runtime.startup import open_node
 from node_runtime.status import health_of, status_of
 from tests.simulation.clients import message_of

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from node_runtime.protocol.codec import messages_of
 from node_runtime.protocol.messages import Member, Round
+from node_runtime.protocol.round_codec import messages_of
 from tests.simulation.checkers import Checker, Violation
 
 if TYPE_CHECKING:

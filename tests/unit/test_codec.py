@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.errors import PeerProtocolError
-from node_runtime.protocol import codec
+from node_runtime.protocol import codec, round_codec
 from node_runtime.protocol.blocks import native_body, render_block, render_round
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
@@ -92,7 +92,7 @@ def messages_in_order(draw: st.DrawFn, most: int = 12) -> list[Message]:
 def rounds(draw: st.DrawFn) -> Round:
     messages = draw(messages_in_order())
     policy = draw(st.sampled_from(Policy))
-    return codec.encode_round(draw(U64), draw(U64), draw(DIGESTS), policy, draw(U64), messages)
+    return round_codec.encode_round(draw(U64), draw(U64), draw(DIGESTS), policy, draw(U64), messages)
 
 
 PEER_MESSAGES: st.SearchStrategy[PeerMessage] = st.one_of(
@@ -117,29 +117,29 @@ def test_every_message_survives_a_round_trip(sender: int, message: PeerMessage) 
 
 @given(messages_in_order())
 def test_a_round_contains_its_messages_and_renders_them(messages: list[Message]) -> None:
-    encoded = codec.encode_round(7, 3, GENESIS, Policy.TURNS, 100, messages)
-    decoded = codec.decode_round(encoded.encoded)
+    encoded = round_codec.encode_round(7, 3, GENESIS, Policy.TURNS, 100, messages)
+    decoded = round_codec.decode_round(encoded.encoded)
     assert decoded == encoded
-    assert list(codec.messages_of(decoded)) == messages
-    assert codec.rendered(decoded) == render_round(message.block for message in messages)
-    assert decoded.end == 100 + len(codec.rendered(decoded))
+    assert list(round_codec.messages_of(decoded)) == messages
+    assert round_codec.rendered(decoded) == render_round(message.block for message in messages)
+    assert decoded.end == 100 + len(round_codec.rendered(decoded))
 
 
 @given(st.lists(rounds(), max_size=4))
 def test_packed_rounds_survive_a_round_trip_and_their_count_is_checked(several: list[Round]) -> None:
-    packed = b"".join(codec.pack_rounds(several))
-    assert codec.unpack_rounds(packed, len(several)) == tuple(several)
+    packed = b"".join(round_codec.pack_rounds(several))
+    assert round_codec.unpack_rounds(packed, len(several)) == tuple(several)
     with pytest.raises(PeerProtocolError):
-        codec.unpack_rounds(packed, len(several) + 1)
+        round_codec.unpack_rounds(packed, len(several) + 1)
     if several:
         with pytest.raises(PeerProtocolError):
-            codec.unpack_rounds(packed, len(several) - 1)
+            round_codec.unpack_rounds(packed, len(several) - 1)
 
 
 @given(DIGESTS, DIGESTS)
 def test_rule_16_the_digest_of_a_round_covers_its_parent(one: bytes, other: bytes) -> None:
-    first = codec.encode_round(2, 1, one, Policy.TURNS, 0, [])
-    second = codec.encode_round(2, 1, other, Policy.TURNS, 0, [])
+    first = round_codec.encode_round(2, 1, one, Policy.TURNS, 0, [])
+    second = round_codec.encode_round(2, 1, other, Policy.TURNS, 0, [])
     assert (first.digest == second.digest) == (one == other)
 
 
@@ -211,7 +211,7 @@ def test_frames_are_decoded_at_any_position_in_a_buffer() -> None:
 def test_the_encoding_of_each_kind_is_fixed() -> None:
     """The wire format is a promise between versions: a change here asks for a new PROTOCOL_VERSION."""
     block = render_block(1, native_body("c1", 5, "x"))
-    round_ = codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [Message(5, 1, "c1", 1, block)])
+    round_ = round_codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [Message(5, 1, "c1", 1, block)])
     frames = {
         type(message).__name__: codec.encode_frame(TAG, 1, message)
         for message in (
@@ -233,4 +233,4 @@ def test_the_encoding_of_each_kind_is_fixed() -> None:
             Piece(1, 2, 3, 4, b"data"),
         )
     }
-    assert {name: codec.digest_of(frame).hex()[:8] for name, frame in frames.items()} == FIXED
+    assert {name: round_codec.digest_of(frame).hex()[:8] for name, frame in frames.items()} == FIXED

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.errors import PeerProtocolError
-from node_runtime.protocol import codec
+from node_runtime.protocol import codec, round_codec
 from node_runtime.protocol.messages import (
     GENESIS,
     MAX_NODES,
@@ -41,7 +41,7 @@ HEADER = codec.FRAME.size
 
 def small_round(messages: int = 3) -> Round:
     rows = [Message(5 + n, n, f"c{n % 2}", 1 + n // 2, b"Container 0 \nMensagem: x\n") for n in range(messages)]
-    return codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, rows)
+    return round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, rows)
 
 
 EVERY_KIND: list[PeerMessage] = [
@@ -49,7 +49,7 @@ EVERY_KIND: list[PeerMessage] = [
     VoteReply(1, 2, False, True),
     Ballot(1, 2, 3, 4, GENESIS, 5, 6, 7, (small_round(), small_round(0))),
     Vote(1, 2, 3, No.GAP),
-    Forward(1, tuple(codec.messages_of(small_round()))),
+    Forward(1, tuple(round_codec.messages_of(small_round()))),
     Grant(1, 2, GENESIS, 3, 4, frozenset({0, 63})),
     Written(1, 2, GENESIS, 3, 4, True),
     TurnRefused(1, 2, 3, 4, True),
@@ -129,7 +129,7 @@ def test_a_hello_without_versions_and_a_hello_as_a_message_are_refused() -> None
 
 @given(st.binary(max_size=300))
 def test_rule_38_any_bytes_are_a_round_or_a_protocol_error(data: bytes) -> None:
-    for read in (codec.decode_round, lambda data: codec.unpack_rounds(data, 2)):
+    for read in (round_codec.decode_round, lambda data: round_codec.unpack_rounds(data, 2)):
         with pytest.raises(PeerProtocolError):
             read(data)
 
@@ -150,12 +150,12 @@ def test_rule_38_a_corrupted_round_is_safe_to_iterate_or_rejected(data: st.DataO
     for place in data.draw(st.lists(st.integers(0, len(bad) - 1), min_size=1, max_size=4)):
         bad[place] = data.draw(st.integers(0, 255))
     try:
-        round_ = codec.decode_round(bytes(bad))
+        round_ = round_codec.decode_round(bytes(bad))
     except PeerProtocolError:
         return
-    messages = list(codec.messages_of(round_))
+    messages = list(round_codec.messages_of(round_))
     assert len(messages) == round_.count
-    again = codec.encode_round(round_.index, round_.term, round_.parent, round_.policy, round_.offset, messages)
+    again = round_codec.encode_round(round_.index, round_.term, round_.parent, round_.policy, round_.offset, messages)
     assert (again.blocks, again.times, again.nodes, again.size) == (round_.blocks, round_.times, round_.nodes, round_.size)
 
 
@@ -197,36 +197,36 @@ def test_the_header_of_a_round_has_the_length_that_these_tests_assume() -> None:
 )
 def test_rule_38_an_inconsistent_round_is_rejected(spoil: Callable[[Round], bytes]) -> None:
     round_ = small_round()
-    assert codec.decode_round(round_.encoded) == round_
+    assert round_codec.decode_round(round_.encoded) == round_
     with pytest.raises(PeerProtocolError):
-        codec.decode_round(spoil(round_))
+        round_codec.decode_round(spoil(round_))
 
 
 def test_rule_38_an_empty_session_cannot_hide_an_invalid_index() -> None:
     """One session with count 0 and a message that points at session 5: each tally alone looks right."""
-    one = codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [Message(5, 0, "c0", 1, b"block")])
+    one = round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [Message(5, 0, "c0", 1, b"block")])
     bad = bytearray(one.encoded)
     struct.pack_into("<I", bad, ROUND_HEAD + 11, 0)  # the session's count
     struct.pack_into("<I", bad, ROUND_HEAD + 15 + 8 + 2, 5)  # the message's session
     with pytest.raises(PeerProtocolError):
-        codec.decode_round(bytes(bad))
+        round_codec.decode_round(bytes(bad))
 
 
 def test_rule_38_a_message_of_no_session_is_rejected_though_all_sessions_have_theirs() -> None:
     bad = bytearray(edited(small_round(), ROUND_HEAD + 11, "<I", 1))  # the first session has one message instead of two
     struct.pack_into("<I", bad, ROUND_HEAD + 68, 5)  # the third message's session
     with pytest.raises(PeerProtocolError):
-        codec.decode_round(bytes(bad))
+        round_codec.decode_round(bytes(bad))
 
 
 def test_a_round_of_a_later_version_is_refused_by_its_name() -> None:
-    last = codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [])
-    listed = codec.encode_member_round(last, 1, (Member(0, GENESIS, True, "a:1"),), b"k" * 32)
-    assert codec.decode_round(listed.encoded) == listed
+    last = round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [])
+    listed = round_codec.encode_member_round(last, 1, (Member(0, GENESIS, True, "a:1"),), b"k" * 32)
+    assert round_codec.decode_round(listed.encoded) == listed
     later = bytearray(listed.encoded)
     later[listed.encoded.index(b"\xff" + b"k" * 32)] = MAX_NODES
     with pytest.raises(PeerProtocolError, match="round 2 is of a kind that only later versions of votesync know"):
-        codec.decode_round(bytes(later))
+        round_codec.decode_round(bytes(later))
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,7 @@ def test_rule_50_forwarded_messages_out_of_bounds_are_refused(changes: dict[str,
 def test_rule_51_hostile_counts_take_no_memory() -> None:
     ballot = codec._BALLOT.pack(1, 2, 3, 4, GENESIS, 5, 6, 7, 2**32 - 1)
     forward = codec._BATCH.pack(1, 65535, 2**32 - 1) + b"\1a" * 65535
-    round_ = codec._ROUND.pack(1, 1, GENESIS, 0, 0, 0, 0, codec.MAX_ROUND_MESSAGES)
+    round_ = round_codec._ROUND.pack(1, 1, GENESIS, 0, 0, 0, 0, round_codec.MAX_ROUND_MESSAGES)
     tracemalloc.start()
     try:
         for kind, payload in ((3, ballot), (3, ballot + codec._U32.pack(2**32 - 1)), (5, forward), (3, ballot + round_)):

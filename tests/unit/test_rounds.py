@@ -13,8 +13,8 @@ from node_runtime.core.log import ORIGIN, Log
 from node_runtime.core.rounds import Gathering, build_round, check_round, is_sorted, split, summary, turn_bytes, turns_of
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
-from node_runtime.protocol.codec import encode_round, messages_of, rendered
 from node_runtime.protocol.messages import Message, No, Policy, Round
+from node_runtime.protocol.round_codec import encode_round, messages_of, rendered
 from tests.unit.node_maker import chain, log_of, msg
 
 NODES = st.integers(0, 4)

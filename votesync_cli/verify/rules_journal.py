@@ -21,8 +21,8 @@ from node_runtime.disk.replay import BEGINNING, Scan, segment_name, segment_numb
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.codec import rendered
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
+from node_runtime.protocol.round_codec import rendered
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names, text_of
 from votesync_cli.verify.reader import BlockBatch, End, Malformed

@@ -12,8 +12,8 @@ from verify_maker import blocks, closed, file_of, good_rounds
 
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
-from node_runtime.protocol.codec import encode_member_round, encode_round
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
+from node_runtime.protocol.round_codec import encode_member_round, encode_round
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.rules_journal import journal_dirs
 from votesync_cli.verify.self_test import SelfTest, self_test

@@ -1,0 +1,251 @@
+"""A round to bytes and back: these bytes are digested, sent and stored (docs/PROTOCOL.md).
+
+They are a header, the sessions, four columns of integers and the blocks, so that a follower checks and stores a round without
+touching the messages one by one. Every length is checked against what is left before memory is taken (rule 51).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import struct
+from array import array
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+
+from node_runtime.errors import PeerProtocolError
+from node_runtime.protocol.blocks import SEPARATOR
+from node_runtime.protocol.messages import (
+    DIGEST_SIZE,
+    KEY_SIZE,
+    LEVEL,
+    MAX_NODES,
+    MAX_SEQ,
+    MAX_TIME,
+    Digest,
+    Member,
+    Message,
+    Policy,
+    Round,
+    new_span,
+)
+from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
+
+MAX_ROUND_MESSAGES = 65_536
+_ROUND = struct.Struct("<QQ16sBQQHI")
+_SPAN = struct.Struct("<QI")
+_MEMBER = struct.Struct("<B?16sB")  # seat, whether it votes, journal, length of the address
+_ADDRESS = re.compile(rb"[A-Za-z0-9_.:\[\]-]*\Z")
+_LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the members names a kind of round (docs/decisions/0011)
+_LEVEL = bytes((254, LEVEL))  # in front of the members and of an expelled key: the log has this level from here on
+_EXPELLED = b"\xff"  # in front of the members, where a seat would be: an expelled key follows
+_U32 = struct.Struct("<I")
+_POLICIES = tuple(Policy)
+_time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
+
+
+def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[Message]) -> Round:
+    """Make a round of messages that are sorted already and whose sessions' numbers have no gaps."""
+    names = list(map(_session_of, messages))
+    lengths_of = Counter(names)
+    first_of = dict(zip(reversed(names), map(_seq_of, reversed(messages)), strict=True))
+    sessions = tuple([new_span((name, first_of[name], length)) for name, length in lengths_of.items()])
+    place_of = dict(zip(lengths_of, range(len(lengths_of)), strict=True))
+    times, nodes = array("q", map(_time_of, messages)), array("H", map(_node_of, messages))
+    session_of = array("I", map(place_of.__getitem__, names))
+    texts = list(map(_block_of, messages))
+    lengths = array("I", map(len, texts))
+    written = sum(lengths)
+    size = written + len(SEPARATOR) if messages else 0
+    head = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions), len(times))
+    spans = [name_bytes(name) + _SPAN.pack(first, length) for name, first, length in sessions]
+    encoded = b"".join((head, *spans, column_bytes(times, nodes, session_of, lengths), *texts))
+    return Round(
+        index,
+        term,
+        parent,
+        policy,
+        offset,
+        size,
+        offset + size,
+        len(times),
+        sessions,
+        times,
+        nodes,
+        session_of,
+        lengths,
+        len(encoded) - written,
+        encoded,
+        digest_of(encoded),
+    )
+
+
+def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
+    """The round behind `last` that changes who the members are: no messages, and the whole new list in place of blocks.
+
+    In front of the list is the key of a node that leaves, if it is to open nothing any more.
+    """
+    index, offset, none = last.index + 1, last.end, array("I")
+    encoded = _ROUND.pack(index, term, last.digest, last.policy, offset, 0, 0, 0)
+    encoded += (_LEVEL if level else b"") + (_EXPELLED + expelled if expelled else b"") + encode_members(members)
+    return Round(
+        index,
+        term,
+        last.digest,
+        last.policy,
+        offset,
+        0,
+        offset,
+        0,
+        (),
+        array("q"),
+        array("H"),
+        none,
+        none,
+        len(encoded),
+        encoded,
+        digest_of(encoded),
+        members,
+        expelled,
+        level,
+    )
+
+
+def encode_members(members: Iterable[Member]) -> bytes:
+    """Members one behind the other, as a round or an invitation ends with them."""
+    return b"".join(
+        _MEMBER.pack(seat, voter, journal, len(address)) + address.encode("ascii") for seat, journal, voter, address in members
+    )
+
+
+def decode_members(data: bytes) -> tuple[Member, ...]:
+    """The members that fill `data`, at least one voter among them, their seats ascending.
+
+    Raises: PeerProtocolError.
+    """
+    members: list[Member] = []
+    at = 0
+    while at < len(data):
+        if len(data) - at < _MEMBER.size:
+            raise PeerProtocolError("a list of members is cut short")
+        seat, voter, journal, length = _MEMBER.unpack_from(data, at)
+        at += _MEMBER.size
+        address = data[at : at + length]
+        at += length
+        if len(address) != length or not _ADDRESS.match(address):
+            raise PeerProtocolError("a member has no valid address")
+        members.append(Member(seat, journal, voter, address.decode("ascii")))
+    seats = [member.seat for member in members]
+    if seats != sorted(set(seats)) or not any(member.voter for member in members) or max(seats) >= MAX_NODES:
+        raise PeerProtocolError("a list of members contradicts itself")
+    return tuple(members)
+
+
+def decode_round(encoded: bytes) -> Round:
+    """Read one round and check that its parts fit together.
+
+    Raises: PeerProtocolError.
+    """
+    reader = Reader(encoded)
+    index, term, parent, policy, offset, size, session_count, count = reader.take(_ROUND)
+    if policy >= len(_POLICIES):
+        raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
+    if count > MAX_ROUND_MESSAGES:
+        raise PeerProtocolError("a round's header is out of bounds")
+    sessions = tuple(map(new_span, reader.names(session_count, _SPAN)))
+    times, nodes, session_of, lengths = reader.columns("qHII", count)
+    body = reader.at
+    members: tuple[Member, ...] = ()
+    expelled, level = b"", 0
+    if not count and body < len(encoded):
+        (members, expelled, level), body = _decode_change(index, encoded[body:]), len(encoded)
+    written = len(encoded) - body
+    tally = Counter(session_of)
+    impossible = [name for name, first, length in sessions if not 0 < first <= first + length - 1 <= MAX_SEQ]
+    whole = (
+        sum(lengths) == written
+        and size == (written + len(SEPARATOR) if count else 0)
+        and len(tally) == session_count
+        and [tally[place] for place in range(session_count)] == [length for _, _, length in sessions]
+        and not impossible
+        and (not count or (max(nodes) < MAX_NODES and min(times) >= 0 and max(times) <= MAX_TIME and min(lengths) > 0))
+    )
+    if not whole or len({name for name, _, _ in sessions}) != session_count:
+        raise PeerProtocolError(f"round {index} contradicts itself")
+    return Round(
+        index,
+        term,
+        parent,
+        _POLICIES[policy],
+        offset,
+        size,
+        offset + size,
+        count,
+        sessions,
+        times,
+        nodes,
+        session_of,
+        lengths,
+        body,
+        encoded,
+        digest_of(encoded),
+        members,
+        expelled,
+        level,
+    )
+
+
+def _decode_change(index: int, data: bytes) -> tuple[tuple[Member, ...], bytes, int]:
+    """Members, expelled key and level of a round without messages."""
+    level, expelled = 0, b""
+    if data.startswith(_LEVEL):
+        level, data = LEVEL, data[len(_LEVEL) :]
+    if data.startswith(_EXPELLED):
+        expelled, data = data[1 : 1 + KEY_SIZE], data[1 + KEY_SIZE :]
+    if data[:1] >= _LATER:
+        raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
+    return decode_members(data), expelled, level
+
+
+def digest_of(encoded: bytes) -> Digest:
+    """The digest of a round; it covers the parent's digest, so it covers the whole log so far (rule 16)."""
+    return hashlib.sha256(encoded).digest()[:DIGEST_SIZE]
+
+
+def messages_of(round_: Round) -> Iterator[Message]:
+    """The messages of a round, one by one, in order."""
+    expected = [span.first for span in round_.sessions]
+    start = round_.body
+    for time, node, place, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
+        yield Message(time, node, round_.sessions[place].session, expected[place], round_.encoded[start : start + length])
+        start += length
+        expected[place] += 1
+
+
+def rendered(round_: Round) -> bytes:
+    """The bytes of a round in the shared file."""
+    return round_.blocks + SEPARATOR if round_.size else b""
+
+
+def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
+    """Rounds one behind the other, each with its length in front: in pieces, to be copied only once."""
+    return [piece for round_ in rounds for piece in (_U32.pack(len(round_.encoded)), round_.encoded)]
+
+
+def read_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
+    """The rounds that fill the rest of a reader.
+
+    Raises: PeerProtocolError.
+    """
+    rounds = [decode_round(bytes(reader.chunk())) for _ in range(count)]
+    reader.end()
+    return tuple(rounds)
+
+
+def unpack_rounds(data: bytes, count: int) -> tuple[Round, ...]:
+    """The rounds whose pieces `pack_rounds` made.
+
+    Raises: PeerProtocolError.
+    """
+    return read_rounds(Reader(data), count)
