@@ -12,7 +12,7 @@ import struct
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from operator import attrgetter
+from operator import add, attrgetter
 
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.blocks import SEPARATOR
@@ -160,39 +160,29 @@ def decode_round(encoded: bytes) -> Round:
     expelled, level = b"", 0
     if not count and body < len(encoded):
         (members, expelled, level), body = _decode_change(index, encoded[body:]), len(encoded)
-    written = len(encoded) - body
-    tally = Counter(session_of)
-    impossible = [name for name, first, length in sessions if not 0 < first <= first + length - 1 <= MAX_SEQ]
-    whole = (
-        sum(lengths) == written
-        and size == (written + len(SEPARATOR) if count else 0)
-        and len(tally) == session_count
-        and [tally[place] for place in range(session_count)] == [length for _, _, length in sessions]
-        and not impossible
-        and (not count or (max(nodes) < MAX_NODES and min(times) >= 0 and max(times) <= MAX_TIME and min(lengths) > 0))
-    )
-    if not whole or len({name for name, _, _ in sessions}) != session_count:
+    place, columns = (offset, size, offset + size), (times, nodes, session_of, lengths)
+    change, digest = (members, expelled, level), digest_of(encoded)
+    round_ = Round(index, term, parent, _POLICIES[policy], *place, count, sessions, *columns, body, encoded, digest, *change)
+    if not _is_whole(round_):
         raise PeerProtocolError(f"round {index} contradicts itself")
-    return Round(
-        index,
-        term,
-        parent,
-        _POLICIES[policy],
-        offset,
-        size,
-        offset + size,
-        count,
-        sessions,
-        times,
-        nodes,
-        session_of,
-        lengths,
-        body,
-        encoded,
-        digest_of(encoded),
-        members,
-        expelled,
-        level,
+    return round_
+
+
+def _is_whole(round_: Round) -> bool:
+    """Whether header, sessions, columns and blocks say the same."""
+    written = len(round_.encoded) - round_.body
+    if not round_.count or not round_.sessions:
+        return not (round_.count or round_.sessions or round_.size)
+    names, firsts, counts = zip(*round_.sessions, strict=True)
+    return (
+        sum(round_.lengths) == written == round_.size - len(SEPARATOR)
+        and dict(Counter(round_.session_of)) == dict(enumerate(counts))
+        and len(set(names)) == len(names)
+        and min(firsts) > 0
+        and max(map(add, firsts, counts)) <= MAX_SEQ + 1
+        and max(round_.nodes) < MAX_NODES
+        and 0 <= min(round_.times) <= max(round_.times) <= MAX_TIME
+        and min(round_.lengths) > 0
     )
 
 

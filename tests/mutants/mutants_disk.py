@@ -200,7 +200,7 @@ MUTANTS = (
         "a round may contradict itself",
         "38",
         "protocol/round_codec.py",
-        "    if not whole or len({name for name, _, _ in sessions}) != session_count:\n",
+        "    if not _is_whole(round_):\n",
         "    if False:\n",
         (HOSTILE,),
     ),
