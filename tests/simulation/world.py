@@ -139,7 +139,7 @@ class World:
                 return False
             if not node.is_member:
                 continue
-            if node.state.recovering:
+            if node.state.recovering or node.state.intake.held:
                 return False
             log = node.core.state.log
             if not log.decided == end == log.last.index:
