@@ -114,7 +114,9 @@ def test_the_story_tells_who_led_after_the_leader_was_killed() -> None:
     seen = VoteStats(reigns=[Reign(0, 1, 0, 18_000_000, ""), Reign(3, 2, 18_400_000, 30_000_000, "")])
     deeds = [(9_000_000, Deed(0, 0.0, "kill", "cluster_sync_5")), (18_000_000, Deed(0, 0.0, "kill", "cluster_sync_1"))]
     down = [FaultSpan(18_100_000, 25_000_000, "down", (0,)), FaultSpan(26_000_000, 27_000_000, "down", (1, 2))]
-    assert list(run_story(0, (0, 1), seen, None, down, deeds, None)) == [
+    slow = FaultSpan(2_000_000, 3_000_000, "delay", (0,))
+    assert list(run_story(0, (0, 1), seen, None, [slow, *down], deeds, None)) == [
+        "The links of node 0 were slow at 2 s.",
         "Node 4 was killed at 9 s.",
         "Node 0 was killed at 18 s, and node 3 led 0.4 s later.",
         "Nodes 1 and 2 were down at 26 s.",

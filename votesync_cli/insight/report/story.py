@@ -54,7 +54,7 @@ def run_story(
     troubles = sorted(_troubles(broken, deeds))
     successors = {after.start: (before, after) for before, after in pairwise(seen.reigns)}
     sentences = []
-    for trouble in troubles:
+    for trouble in reversed(troubles):  # an election follows from the last thing that befell the leader
         text = f"{trouble.text} at {_seconds(trouble.start - zero)} s"
         ended = [start for start, (before, _) in successors.items() if start >= trouble.start and before.node in trouble.nodes]
         if ended:
