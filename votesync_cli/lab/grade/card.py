@@ -9,7 +9,7 @@ from typing import Any
 from xml.etree import ElementTree as Xml
 
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.promises import PROMISES, SUITE_NAMES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.result import Part, Table, plural
 from votesync_cli.verify.findings import names as list_of
@@ -122,7 +122,7 @@ class Card:
     def junit(self) -> str:
         """JUnit's XML: a suite for each promise, a test for each scenario; what was not exercised is skipped."""
         root = Xml.Element("testsuites", name="votesync grade")
-        for promise, title in PROMISES.items():
+        for promise, title in SUITE_NAMES.items():
             suite = Xml.SubElement(root, "testsuite", name=title)
             counts = {Grade.KEPT: 0, Grade.BROKEN: 0, Grade.UNTRIED: 0}
             for name in dict.fromkeys(played.scenario for played in self.played):

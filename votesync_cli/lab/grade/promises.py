@@ -13,6 +13,15 @@ PROMISES = {
     RECOVERY: "After a fault, all is well again",
 }
 
+# Programs find the suites of a JUnit file by these names, so they stay as they were released.
+SUITE_NAMES = PROMISES | {
+    LOSS: "What was answered stands in the file",
+    DOUBLE: "Nothing stands in it twice",
+    INVENTED: "Nothing in it was invented",
+    ORDER: "Whole blocks, in rounds sorted by time",
+    TIME: "What was answered first comes first",
+}
+
 # The rules of `verify` behind a promise; the first is the one that proves it.
 RULES = {
     LOSS: ("no-loss",),
