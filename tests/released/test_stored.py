@@ -83,3 +83,10 @@ def _converse(directory, release):
 def _differs(name, then, today):
     """Whether a program would notice: places in the file and the state of a cluster differ each time."""
     return name in {"ok", "code", "retry", "session", "seq", "first", "expected", "duplicate"} and then not in (None, today)
+
+
+def test_a_run_that_came_through_a_mac_gets_the_same_verdict(tmp_path):
+    directory = unpack("1274c96/turns", tmp_path)
+    for file in [*directory.rglob("*.log"), *directory.rglob("*.jsonl")]:
+        file.with_name(f"._{file.name}").write_bytes(b"\0\5\x16\7\0\2\0\0Mac OS X\n")
+    assert "passes 11 rules" in votesync(directory, "verify", "--run", "latest").stdout

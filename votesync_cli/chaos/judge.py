@@ -40,12 +40,12 @@ class ClientTraffic:
     def begin(cls, project: ComposeProject) -> ClientTraffic:
         """From now on."""
         directory = project.shared_dir / project_files.HISTORY
-        return cls(directory, {path: path.stat().st_size for path in directory.glob("*.jsonl")})
+        return cls(directory, {path: path.stat().st_size for path in directory.glob("[!.]*.jsonl")})
 
     def events(self) -> Iterator[Mapping[str, Any]]:
         """The events since then; `mono` is on the clock of this machine, wherever the client ran."""
         here = int(time.time() * 1e6) - now_mono()
-        for path in sorted(self.directory.glob("*.jsonl")):
+        for path in sorted(self.directory.glob("[!.]*.jsonl")):
             with path.open("rb") as stream:
                 shift = _shift(next(read_events(stream), {}), here)
                 stream.seek(self.offsets.get(path, 0))

@@ -49,9 +49,9 @@ def file_size(file: Path) -> int:
 
 
 def files_in(place: Path, *patterns: str) -> list[Path]:
-    """The matching files of a directory, or the file itself; none if there is no such place."""
+    """The matching files of a directory, without those that macOS puts beside them; or the file itself, if it exists."""
     if place.is_dir():
-        return sorted(path for pattern in patterns for path in place.glob(pattern))
+        return sorted(path for pattern in patterns for path in place.glob(pattern) if not path.name.startswith("._"))
     return [place] if place.exists() else []
 
 

@@ -272,7 +272,7 @@ def before(run: Run) -> list[Run]:
 
 def has_all_votes(run: Run) -> bool:
     """Whether the vote logs of all nodes were kept completely."""
-    logs = {log.stem for log in (run.path / VOTES).glob("*.log")}
+    logs = {log.stem for log in (run.path / VOTES).glob("[!.]*.log")}
     return run.state == "kept" and run.final and len(logs) == run.nodes and logs.isdisjoint(run.cut_logs)
 
 
@@ -360,7 +360,7 @@ def _from_json(path: Path, data: dict[str, Any]) -> Run:
     if times["started"] is None:
         raise ValueError("it has no start")
     if "cut_logs" not in data and data.get("missing"):  # by an older version: it may have been any of them
-        facts["cut_logs"] = [log.stem for log in (path / VOTES).glob("*.log")]
+        facts["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
     lists = {name: tuple(map(str, facts.get(name) or ())) for name in ("missing", "chaos", "cut_logs")}
     sizes = data.get("histories")
     histories = {str(name): int(size) for name, size in sizes.items()} if sizes is not None else None
