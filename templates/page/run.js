@@ -12,19 +12,31 @@ const MOST_ROUNDS = 20000; // a page that stays open for days thins out its olde
 const inFives = (flat) => {
   const arrows = [];
   for (let i = 0; i < flat.length; i += 5)
-    arrows.push({ kind: data.kinds[flat[i]], from: flat[i + 1], to: flat[i + 2], start: flat[i + 3], end: flat[i + 3] + flat[i + 4] });
+    arrows.push({
+      kind: data.kinds[flat[i]],
+      from: flat[i + 1],
+      to: flat[i + 2],
+      start: flat[i + 3],
+      end: flat[i + 3] + flat[i + 4],
+    });
   return arrows;
 };
 
 class Round {
   constructor([number, start, took, state, leader, term, count, arrows, holds, marks, lines]) {
     Object.assign(this, { kind: "round", number, start, end: start + took, state, leader, term, count, marks, lines });
-    this.flat = arrows; this.flatHolds = holds;
+    this.flat = arrows;
+    this.flatHolds = holds;
   }
-  get arrows() { return (this.unfolded ??= inFives(this.flat)); }
+  get arrows() {
+    return (this.unfolded ??= inFives(this.flat));
+  }
   isOnDiskOf(node) {
-    return node === this.leader || this.arrows.some((arrow) => arrow.from === node && ["vote", "late"].includes(arrow.kind))
-      || this.marks.some(([, lane, , text]) => lane === node && text.startsWith("votes yes"));
+    return (
+      node === this.leader ||
+      this.arrows.some((arrow) => arrow.from === node && ["vote", "late"].includes(arrow.kind)) ||
+      this.marks.some(([, lane, , text]) => lane === node && text.startsWith("votes yes"))
+    );
   }
   get holds() {
     if (!this.unfoldedHolds) {
@@ -45,13 +57,27 @@ class Moment {
 }
 
 const run = {
-  nodes: data.nodes, lanes: data.lanes, began: data.began, rounds: [], moments: [], marks: [], bands: [], violations: [], scenes: [], end: 1,
+  nodes: data.nodes,
+  lanes: data.lanes,
+  began: data.began,
+  rounds: [],
+  moments: [],
+  marks: [],
+  bands: [],
+  violations: [],
+  scenes: [],
+  end: 1,
   add(rows) {
     for (const row of rows) {
-      const round = new Round(row), last = this.rounds.at(-1);
-      if (!last || round.number > last.number) { this.rounds.push(round); continue; }
+      const round = new Round(row),
+        last = this.rounds.at(-1);
+      if (!last || round.number > last.number) {
+        this.rounds.push(round);
+        continue;
+      }
       // Sent again after the connection was lost, or fetched for a message that is followed.
-      const place = this.rounds.findLastIndex((one) => one.number <= round.number), twin = this.rounds[place];
+      const place = this.rounds.findLastIndex((one) => one.number <= round.number),
+        twin = this.rounds[place];
       if (twin?.number !== round.number) this.rounds.splice(place + 1, 0, round);
       else if (round.lines.length > twin.lines.length) twin.lines = round.lines;
     }
@@ -60,39 +86,82 @@ const run = {
   happened({ moments, marks, bands }) {
     this.moments = moments.map((row) => new Moment(row));
     this.marks = marks.map(([t, lane, kind, term, text]) => ({ t, lane, kind, term, text }));
-    this.bands = bands.map(([lane, start, took, kind, text, links, isOpen]) => ({ lane, start, end: isOpen ? Infinity : start + took, kind, text, links }));
-    for (const down of this.bands.filter((band) => band.kind === "down")) // a dead node cannot log that a fault has ended
-      for (const band of this.bands) if (band.links.length && band.lane === down.lane && band.start < down.start) band.end = Math.min(band.end, down.start);
+    this.bands = bands.map(([lane, start, took, kind, text, links, isOpen]) => ({
+      lane,
+      start,
+      end: isOpen ? Infinity : start + took,
+      kind,
+      text,
+      links,
+    }));
+    for (const down of this.bands.filter((band) => band.kind === "down"))
+      // a dead node cannot log that a fault has ended
+      for (const band of this.bands)
+        if (band.links.length && band.lane === down.lane && band.start < down.start) band.end = Math.min(band.end, down.start);
   },
-  broke(rows) { this.violations = rows.map(([rule, start, took, round, text]) => ({ kind: "violation", rule, start, end: start + took, round, text, nodes: [], arrows: [], holds: [] })); },
+  broke(rows) {
+    this.violations = rows.map(([rule, start, took, round, text]) => ({
+      kind: "violation",
+      rule,
+      start,
+      end: start + took,
+      round,
+      text,
+      nodes: [],
+      arrows: [],
+      holds: [],
+    }));
+  },
   arrange(end) {
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
     this.end = Math.max(1, this.end, end ?? 0, ...this.scenes.slice(-50).map((scene) => scene.end));
   },
   // --- what was true at a time ---
-  electionAt(t) { return this.moments.findLast((moment) => moment.kind === "election" && moment.end <= t && moment.text.includes("leads")); },
-  roundBefore(t) { const place = after(this.rounds, t); return this.rounds[place - 1]; },
+  electionAt(t) {
+    return this.moments.findLast((moment) => moment.kind === "election" && moment.end <= t && moment.text.includes("leads"));
+  },
+  roundBefore(t) {
+    const place = after(this.rounds, t);
+    return this.rounds[place - 1];
+  },
   // A node's own term and the last round that it voted for. One that is cut off learns of neither.
   progress(node, t) {
-    const place = after(this.rounds, t), round = this.rounds.slice(Math.max(0, place - 50), place).findLast((one) => one.isOnDiskOf(node));
+    const place = after(this.rounds, t),
+      round = this.rounds.slice(Math.max(0, place - 50), place).findLast((one) => one.isOnDiskOf(node));
     const mark = this.marks.findLast((one) => one.lane === node && one.t <= t);
     return { term: Math.max(round?.term ?? 0, mark?.term ?? 0), last: round?.number ?? 0 };
   },
   at(t) {
-    const off = new Map(), links = new Map(), skewed = new Set();
+    const off = new Map(),
+      links = new Map(),
+      skewed = new Set();
     for (const band of this.bands) {
       if (band.start > t || band.end <= t) continue;
       if (band.kind === "down" || band.kind === "paused") off.set(band.lane, band.kind);
       if (band.kind === "skew") skewed.add(band.lane);
-      for (const [a, b] of band.links) links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
+      for (const [a, b] of band.links)
+        links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
     }
-    const elected = this.electionAt(t), round = this.roundBefore(t);
+    const elected = this.electionAt(t),
+      round = this.roundBefore(t);
     const isNewer = round && round.leader !== null && (!elected || round.term >= elected.term);
     const leader = isNewer ? round.leader : elected ? elected.nodes[0] : null;
-    return { off, links, skewed, leader: off.has(leader) ? null : leader, term: isNewer ? round.term : elected?.term ?? 0 };
+    return { off, links, skewed, leader: off.has(leader) ? null : leader, term: isNewer ? round.term : (elected?.term ?? 0) };
   },
 };
 // The place of the first item that starts after `t`.
-const after = (items, t) => { let a = 0, b = items.length; while (a < b) { const m = (a + b) >> 1; if (items[m].start <= t) a = m + 1; else b = m; } return a; };
+const after = (items, t) => {
+  let a = 0,
+    b = items.length;
+  while (a < b) {
+    const m = (a + b) >> 1;
+    if (items[m].start <= t) a = m + 1;
+    else b = m;
+  }
+  return a;
+};
 
-run.add(data.rounds); run.happened(data.between); run.broke(data.violations); run.arrange(data.end);
+run.add(data.rounds);
+run.happened(data.between);
+run.broke(data.violations);
+run.arrange(data.end);
