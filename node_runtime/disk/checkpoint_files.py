@@ -170,17 +170,21 @@ class CheckpointFiles:
         """The journal has to be replayed from its beginning; `tidy` deletes what is forgotten."""
         self.files = {} if self.base is None else {self.base.round.index: self.base}
 
+    def set_aside(self) -> None:
+        """No segment is left: keep all files as `.broken`, like the segments."""
+        self.files, self.base = {}, None
+        for name in filter(_NAME.match, self._storage.listdir(self.directory)):
+            self._storage.rename(f"{self.directory}/{name}", f"{self.directory}/{name}.broken")
+            self._storage.fsync_dir(self.directory)
+
     def tidy(self) -> None:
-        """Delete checkpoints that are not in use, and indexes that lead past the newest; a damaged base is set aside."""
+        """Delete checkpoints that are not in use, and indexes that lead past the newest."""
         newest, indexed = max(self.files, default=0), self.listed(INDEX)
-        unused = [self.path(index, CHECKPOINT) for index in self.listed(CHECKPOINT) if index not in self.files]
+        unused = [
+            self.path(index, kind) for kind in (CHECKPOINT, BASE) for index in self.listed(kind) if index not in self.files
+        ]
         for path in unused + [self.path(index, INDEX) for index in indexed if index > newest]:
             self._storage.unlink(path)
-        for path in [self.path(index, BASE) for index in self.listed(BASE) if index not in self.files]:
-            if self.base is None:
-                self._storage.rename(path, f"{path}.broken")
-            else:
-                self._storage.unlink(path)
         self._indexed = [index for index in indexed if index <= newest]
 
     def delete_one(self, needed: Container[int]) -> bool:

@@ -339,9 +339,7 @@ class Journal:
         files = self.checkpoints
         files.load(scan.can_resume)
         if files.base is None and (files.listed(BASE) or (self._state.is_compacted and scan.segments[:1] > [1])):
-            if not files.files:
-                return None
-            files.rename(files.files[min(files.files)], BASE)
+            return None  # a later checkpoint cannot stand in: the file may not be fsynced that far (rule 93)
         self._first_needed = self._resume_behind(files.base).segment
         if not set(scan.segments).issuperset(range(self._first_needed, self._resume_behind(files.newest).segment)):
             files.forget_all_but_base()
@@ -371,6 +369,8 @@ class Journal:
             self._state.save(HardState(self.state.term, self.state.voted_for, True))
         if tail is not Tail.CLEAN:
             scan.cut(end)
+        if end == NOTHING:
+            self.checkpoints.set_aside()
         self.checkpoints.tidy()
         self._oldest = min(scan.segments, default=1)
         self._map = scan.map

@@ -96,14 +96,14 @@ def test_rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
 
 
 @pytest.mark.parametrize("keep", ["all", "recent"])
-@pytest.mark.parametrize("endings", [".checkpoint", ".index", ".base", (".base", ".checkpoint")], ids=str)
+@pytest.mark.parametrize("ending", [".checkpoint", ".index", ".base"])
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_rule_92_a_damaged_checkpoint_costs_time_and_nothing_else(keep, endings, is_removed):
+def test_rule_92_a_damaged_checkpoint_costs_time_and_nothing_else(keep, ending, is_removed):
     world = running(keep=keep)
     node = world.followers[0]
     node.kill()
-    is_all_lost = node.rot = keep == "recent" and endings not in (".checkpoint", ".base")
-    for name in files(node, endings):
+    is_all_lost = node.rot = keep == "recent" and ending != ".checkpoint"
+    for name in files(node, ending):
         node.disk.mount().unlink(name) if is_removed else node.disk.flip(name, len(node.disk.content(name)) - 40)
     node.boot()
     assert node.state.recovering == is_all_lost
