@@ -314,7 +314,7 @@ def test_rule_65_what_waits_on_all_nodes_fits_into_the_leader() -> None:
     text = "x" * 16_000
     for peer in group.peers:
         seq = 0
-        while peer.state.intake.has_room():
+        while peer.state.intake.has_room() and seq < 2500:
             seq += 1
             group.submit(peer.me, msg(f"s{peer.me}", seq, seq, peer.me, text))
     sent = sum(peer.state.intake.count for peer in group.peers)

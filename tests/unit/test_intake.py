@@ -203,12 +203,12 @@ def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_o
     intake = Intake(100_000, log_of([]), RETRY, TIMEOUT, most_bytes=1_000_000)
     large = "x" * 16_000
     seq = 0
-    while intake.has_room(more=True):
+    while intake.has_room(more=True) and seq < 2500:
         seq += 1
         intake.submit([msg("bulk", seq, seq, text=large)], "x", 0, 0)
     assert 700_000 < 16_000 * seq < 800_000
     assert intake.has_room(), "for a client without a message here"
-    while intake.has_room():
+    while intake.has_room() and seq < 2500:
         seq += 1
         intake.submit([msg("bulk", seq, seq, text=large)], "x", 0, 0)
     assert intake.bytes < 1_020_000
