@@ -112,10 +112,10 @@ class Duties:
             self._check_size(out.check[-1])
         if out.compact:
             self._journal.compact(out.compact[0])
-        if out.chores:
-            self.chores.work(out.chores)
         for event in out.trace:
             self._outside.trace(event)
+        if out.chores:
+            self.chores.work(out.chores)
         if out.foreign:
             raise _foreign(self._file.path, out.foreign[0])
         return back

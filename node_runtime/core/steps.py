@@ -265,6 +265,6 @@ class Output:
     sync: list[int] = field(default_factory=list)  # fsync the shared file some time; then feed `FileSynced`
     check: list[int] = field(default_factory=list)  # feed `FileShort` if the shared file is shorter than this
     compact: list[int] = field(default_factory=list)  # let the journal begin with its own checkpoint of this round
-    chores: list[Chore] = field(default_factory=list)  # work on checkpoints for a moment
     trace: list[dict[str, Any]] = field(default_factory=list)  # to the vote log
+    chores: list[Chore] = field(default_factory=list)  # work on checkpoints for a moment; their events come after the step's
     foreign: list[int] = field(default_factory=list)  # end the process: somebody else wrote the file from this byte on

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
+import json
 from dataclasses import replace
 from itertools import count
 
@@ -15,7 +16,7 @@ from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, Fetched, Received, RemoveMember
 from node_runtime.errors import ConfigError, JournalError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
-from node_runtime.protocol.messages import LEVEL, THE_FILE, Ballot, Fetch, Member, Piece, Policy
+from node_runtime.protocol.messages import LEVEL, THE_FILE, Ballot, Fetch, Member, No, Piece, Policy, Vote
 from node_runtime.protocol.round_codec import encode_member_round
 from node_runtime.startup import open_node
 from node_runtime.status import health_of, status_of
@@ -139,6 +140,19 @@ def test_without_room_for_a_checkpoint_a_node_goes_on_and_makes_it_later():
     assert any("checkpoint_delayed" in line for line in world.lines)
     node.disk.faults.clear()
     world.until(lambda: files(node, ".base"))
+
+
+def test_terms_ascend_in_the_vote_log_of_a_leader_that_steps_down_while_it_makes_a_checkpoint():
+    world = running(0)
+    leader = world.leader
+    term = leader.state.term
+    more(world.clients[0], 30)
+    world.until(lambda: files(leader, "made.tmp"))
+    world.lines.clear()
+    leader.receive(world.followers[0].id, Vote(term + 1, 0, 0, No.STALE_TERM))
+    leader.pump()
+    events = [json.loads(line.split(" ", 2)[2]) for line in world.lines]
+    assert [(event["event"], event["term"]) for event in events] == [("step_down", term), ("checkpoint", term + 1)]
 
 
 # --- forgetting ---
