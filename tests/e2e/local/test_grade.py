@@ -43,7 +43,7 @@ def test_a_node_that_waits_for_ever_is_found_though_it_answers_at_once(tmp_path,
 def test_a_command_needs_no_quotes_and_its_runs_are_counted(tmp_path):
     done = votesync(tmp_path, "grade", *shlex.split(NAIVE), "--scenario", "one-client", "--seed", "1", code=1)
     assert "  1 of 1  one-client, seed 1: breaks no-loss\n" in done.stderr
-    assert "naive.py` keeps " in done.stdout
+    assert f"`{NAIVE}` keeps " in done.stdout
 
 
 @pytest.mark.parametrize(("words", "error"), [(["--scenario", "dead-nod"], "Choose dead-node"), (["'"], "is not a command")])
