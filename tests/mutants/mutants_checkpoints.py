@@ -70,8 +70,8 @@ MUTANTS = (
         "the name of the base is not fsynced",
         "92",
         "disk/checkpoint_files.py",
-        "        self._storage.fsync_dir(self.directory)\n",
-        "",
+        "renamed.path)\n        self._storage.fsync_dir(self.directory)",
+        "renamed.path)",
         noticed_by("rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
     ),
     Mutant(

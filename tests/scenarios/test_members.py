@@ -62,6 +62,13 @@ def test_a_cluster_grows_and_shrinks_and_all_know_it() -> None:
     assert {peer.state.nodes for peer in made.peers} == {(0, 2, 3, 4)}, "the one that was removed is told too"
 
 
+def test_rule_75_a_node_that_is_only_invited_votes_for_nobody():
+    guest = group().peers[3]
+    step(guest, (0, Invite(1, (member(0), member(1), member(2), member(3)))))
+    ((_, reply),) = step(guest, (1, VoteRequest(9, 9, 9, False))).early
+    assert not reply.granted
+
+
 def test_rule_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited() -> None:
     made = group()
     outsider = made.peers[3]
@@ -421,6 +428,7 @@ def test_rule_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_no
     made.submit(0, msg("a", 1, 1, 0))
     made.advance(500)
     assert made.peers[0].acks
+    assert not made.peers[0].state.log.members
     made.peers[1].state.seat.journal = member(1).journal
     made.advance(500)
     assert made.peers[0].state.log.members
