@@ -61,18 +61,24 @@ const filePanel = {
   },
 };
 
-// Why is this message here? What each node logged of its round, in order.
-function explain(round, message) {
+// Show the panel for details, empty but for its title and a button to close it.
+function openDetail(title) {
   const box = $("detail"),
-    close = make("button", "Close", { type: "button" }),
-    list = make("ol");
+    close = make("button", "Close", { type: "button" });
   close.onclick = () => {
     box.hidden = true;
     filePanel.was = "";
     player.ask();
   };
   box.hidden = false;
-  box.replaceChildren(close, make("h3", message ? `“${message.text}”` : `Round ${round.number}`));
+  box.replaceChildren(close, make("h3", title));
+  return box;
+}
+
+// Why is this message here? What each node logged of its round, in order.
+function explain(round, message) {
+  const box = openDetail(message ? `“${message.text}”` : `Round ${round.number}`),
+    list = make("ol");
   for (const broken of run.violations)
     if (broken.round === round.number) box.append(make("p", `✗ ${broken.rule}: ${broken.text}`, { class: "broken" }));
   const whose = message
@@ -102,16 +108,8 @@ function showProof(proof) {
   button.className = { PASS: "", FAIL: "broken" }[proof.verdict] ?? "open";
   button.textContent = `${proof.verdict === "PASS" ? "✓" : proof.verdict === "FAIL" ? "✗" : "…"} ${proof.text}`;
   button.onclick = () => {
-    const box = $("detail"),
-      close = make("button", "Close", { type: "button" }),
+    const box = openDetail(proof.verdict === "FAIL" ? "A promise is broken" : "What was checked"),
       list = make("ol");
-    close.onclick = () => {
-      box.hidden = true;
-      filePanel.was = "";
-      player.ask();
-    };
-    box.hidden = false;
-    box.replaceChildren(close, make("h3", proof.verdict === "FAIL" ? "A promise is broken" : "What was checked"));
     for (const [place, text] of proof.quotes ?? []) box.append(make("pre", `${place}\n${text}`));
     box.append(list);
     for (const [status, rule, text] of proof.rules) {
