@@ -4,7 +4,8 @@ Each connection gets a slice of its requests processed at once. If it has more, 
 applies backpressure, and it joins one of two queues, which are served round robin:
 
 - the backlog, for connections with new messages, served between the steps of the node as far as it has room, or in intervals
-  while other connections append too, because their messages wait for those in the same round;
+  while other connections append too, because their messages wait for those in the same round. The intervals are longer on a
+  slow machine, where the same rate would leave no time for the others;
 - the limited queue, for connections whose requests add no messages (questions, duplicates, errors). Together they get up to
   1,000 requests per second, and at most a tenth of the node's time. After each slice, the queue pauses for as long as the
   slice was worth, so that whoever asks one thing after the other hardly waits.
@@ -22,7 +23,8 @@ SLICE = 64  # requests of a connection that are processed at once, at most
 FIRST_SLICE = 8  # the same before any of its messages is in the file
 FREE_REQUESTS = 8  # requests without a new message per half second; a connection with more is limited
 FREE_BURST = 32  # unless they are so few
-_SHARED_PAUSE_S = 0.008  # between two slices of the backlog while others append
+_SHARED_PAUSE_S = 0.008, 0.040  # between two slices of the backlog while others append: at least, at most
+_SHARED_FACTOR = 40  # times the processor time for reading a slice, which is a small part of what it costs the cluster
 _LIMITED_SLICE = 16  # requests, shared by as many limited connections
 _PAUSE_S = 0.001  # after a limited slice, for each of its requests
 _PAUSE_FACTOR = 9  # the pause is at least so many times as long as the slice, and the step of the node that it led to
@@ -72,12 +74,14 @@ class Pacer:
         if not self.backlog or self._backlog_timer is not None:
             return
         room = self._room()
-        if self._is_shared():
-            room = min(room, SLICE)
-            self._backlog_timer = asyncio.get_running_loop().call_later(_SHARED_PAUSE_S, self._end_pause)
-        while self.backlog and room > 0:
-            _pop_first(self.backlog).work(min(SLICE, room))
-            room -= SLICE
+        if not self._is_shared():
+            self._serve_backlog(room)
+            return
+        busy = busy_ticks()
+        self._serve_backlog(min(room, SLICE))
+        least, most = _SHARED_PAUSE_S
+        pause = min(max(least, _SHARED_FACTOR * (busy_ticks() - busy) / 1_000_000), most)
+        self._backlog_timer = asyncio.get_running_loop().call_later(pause, self._end_pause)
 
     def close(self) -> None:
         """Process nothing more."""
@@ -86,6 +90,11 @@ class Pacer:
         for timer in (self._timer, self._backlog_timer):
             if timer is not None:
                 timer.cancel()
+
+    def _serve_backlog(self, room: int) -> None:
+        while self.backlog and room > 0:
+            _pop_first(self.backlog).work(min(SLICE, room))
+            room -= SLICE
 
     def _end_pause(self) -> None:
         self._backlog_timer = None

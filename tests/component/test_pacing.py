@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from node_runtime.clock import busy_ticks
 from node_runtime.net.pacing import SLICE, Pacer
 from tests.waiting import eventually, run
 
@@ -57,3 +58,21 @@ def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits() -> None:
 
     run(work())
     assert min(pauses) < 0.002
+
+
+def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
+    class Costly:
+        def work(self, most=SLICE):
+            until = busy_ticks() + 1000
+            while busy_ticks() < until:
+                continue
+            return 0
+
+    async def work():
+        pacer, began = Pacer(lambda: SLICE, lambda: True), asyncio.get_running_loop().time()
+        pacer.enqueue(Costly(), is_limited=False)
+        pacer.resume()
+        assert pacer._backlog_timer.when() - began >= 0.039
+        pacer.close()
+
+    run(work())
