@@ -182,7 +182,8 @@ class Node:
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         """Messages of a client of this node."""
-        self._core.state.intake.coming += sum(map(len, map(_block_of, messages)))
+        size = len(messages[0].block) if len(messages) == 1 else sum(map(len, map(_block_of, messages)))
+        self._core.state.intake.coming += size
         self.later(Submitted(messages, client))
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import secrets
 import sys
 import time
@@ -27,8 +28,7 @@ from node_runtime.protocol.config import HISTORY_DIR, Address, parse_peers
 from node_runtime.protocol.messages import NodeId
 
 _LINE = 60 * 1024  # bytes of one request, below the 64 KiB that a node takes
-_ACK = b'{"ok":true,"session":'
-_SEQ = b',"seq":'
+_one_ack = re.compile(rb'{"ok":true,"session":"[^"]*","seq":([0-9]+),.*\n').fullmatch
 
 
 class VotesyncWire:
@@ -44,7 +44,7 @@ class VotesyncWire:
         self._next = 1
         self._acked = 0
         self._rest = b""
-        self._single = f'{{"op":"append","session":"{session}","seq":%d,"time":%d,"message":"%s"}}\n'
+        self._single = f'{{"op":"append","session":"{session}","seq":%d,"time":%d,"message":"%0{size}d"}}\n'.encode()
         self._batch = f'{{"op":"append","session":"{session}","seq":%d,"messages":[%s]}}\n'
         self._most = max(1, _LINE // (size + 24))
 
@@ -67,7 +67,7 @@ class VotesyncWire:
                 return self._once_more(first, count)
             self._notes.sent(first, count, stamp, self._node)
         if count == 1:
-            return (self._single % (first, stamp, f"{first:0>{size}}")).encode()
+            return self._single % (first, stamp, first)
         lines = []
         for start in range(first, first + count, self._most):
             pairs = ",".join([f'[{stamp},"{seq:0>{size}}"]' for seq in range(start, min(start + self._most, first + count))])
@@ -83,16 +83,14 @@ class VotesyncWire:
         assert self._notes is not None
         last = min(first + count - 1, self._notes.last)
         stamps = enumerate(self._notes.sent_again(first, last, self._node), first)
-        again = "".join(self._single % (seq, stamp, f"{seq:0>{self._size}}") for seq, stamp in stamps).encode()
+        again = b"".join(self._single % (seq, stamp, seq) for seq, stamp in stamps)
         self._next = last + 1
         return again + (self.requests(first + count - 1 - last) if last < first + count - 1 else b"")
 
     def feed(self, data: bytes) -> tuple[int, bytes]:
         """See `Wire`. Acks are cumulative: a session's messages are decided in order."""
-        if not self._rest and data.startswith(_ACK) and data.find(b"\n") == len(data) - 1:  # mostly one line, read at a glance
-            at = data.find(_SEQ) + len(_SEQ)
-            if at >= len(_SEQ):
-                return self._took(int(data[at : data.index(b",", at)]))
+        if not self._rest and (ack := _one_ack(data)):  # mostly one line, read at a glance
+            return self._took(int(ack[1]))
         *lines, self._rest = (self._rest + data).split(b"\n")
         acked = self._acked
         for line in lines:
@@ -104,9 +102,12 @@ class VotesyncWire:
 
     def _took(self, acked: int) -> tuple[int, bytes]:
         """Everything up to this number is acknowledged."""
-        news, self._acked = max(0, acked - self._acked), max(acked, self._acked)
-        self._next = max(self._next, self._acked + 1)
-        if news and self._notes is not None:
+        if acked <= self._acked:
+            return 0, b""
+        news, self._acked = acked - self._acked, acked
+        if self._next <= acked:
+            self._next = acked + 1
+        if self._notes is not None:
             self._notes.acked(acked)
         return news, b""
 

@@ -57,14 +57,6 @@ class Wire(Protocol):
 
 
 @dataclass(slots=True)
-class _Frame:
-    """Messages up to number `end` of a client left at `at` (monotonic nanoseconds)."""
-
-    end: int
-    at: int
-
-
-@dataclass(slots=True)
 class Tally:
     """What was acknowledged between `begin` and `end` (monotonic nanoseconds), and what went wrong at any time."""
 
@@ -118,7 +110,7 @@ class Lane:
         self._turn = 0
         self._in_flight = in_flight
         self._tally = tally
-        self._frames: deque[_Frame] = deque()
+        self._frames: deque[tuple[int, int]] = deque()  # the messages up to this number left at this time
         self._sent = 0
         self._acked = 0
         self._out = b""
@@ -179,7 +171,7 @@ class Lane:
         now = time.monotonic_ns()
         self._out = self._wire.requests(room)
         self._sent += room
-        self._frames.append(_Frame(self._sent, self._since or now))
+        self._frames.append((self._sent, self._since or now))
         self._since = None
         self.flush()
 
@@ -216,18 +208,17 @@ class Lane:
             self.fill()
 
     def _count(self, news: int, now: int) -> None:
-        self._acked += news
-        self._sent = max(self._sent, self._acked)
-        frames, tally = self._frames, self._tally
-        while frames and news:
-            start = self._acked - news
-            of_frame = min(news, frames[0].end - start)
-            tally.count(now, frames[0].at, of_frame)
-            news -= of_frame
-            if frames[0].end <= start + of_frame:
-                frames.popleft()
-        if news and self._since is not None:  # a node said at the reconnect that they had been decided
-            tally.count(now, self._since, news)
+        counted, frames = self._acked, self._frames
+        acked = self._acked = counted + news
+        while frames and frames[0][0] <= acked:
+            end, sent = frames.popleft()
+            self._tally.count(now, sent, end - counted)
+            counted = end
+        if counted < acked:  # a part of a frame; or a node said at the reconnect that they had been decided
+            self._sent = max(self._sent, acked)
+            since = frames[0][1] if frames else self._since
+            if since is not None:
+                self._tally.count(now, since, acked - counted)
 
     def drop(self, code: str) -> None:
         """Give up the connection."""
@@ -241,7 +232,7 @@ class Lane:
         self._turn += 1
         self.retry_at = time.monotonic_ns() + int(_RETRY_S * 1e9)
         if self._frames:
-            self._since = self._since or self._frames[0].at
+            self._since = self._since or self._frames[0][1]
         self._frames.clear()
         self._sent, self._out = self._acked, b""
 

@@ -172,7 +172,7 @@ class Core:
                 return core.now
             due = [role.heartbeat, role.deadline, core.intake.searches.due]
             if role.opened is not None and replication.may_propose(core):
-                due.append(role.opened + core.timing.round_window)
+                due.append(role.closes)
             if role.chain is not None:
                 due.append(role.chain.progress + core.timing.turn_timeout)
             if core.file.state is FileState.UNCHECKED and core.leads:

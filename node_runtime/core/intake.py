@@ -200,8 +200,11 @@ class Intake:
         self.coming = 0  # all that came is submitted in one step
         if len(messages) == 1:  # the short way for the next message of a session that has no other one waiting
             _, _, session, seq, block = message = messages[0]
-            if session not in self.queues and seq == self._sessions.last(session) + 1:
-                queue = self.queues[session] = SessionQueue((_pending((message, client)),))
+            queue = self.queues.get(session)
+            if not queue and seq == self._sessions.last(session) + 1:
+                if queue is None:
+                    queue = self.queues[session] = SessionQueue()
+                queue.append(_pending((message, client)))
                 queue.first, queue.since, queue.again = seq, now, now + self._retry
                 self.count += 1
                 self.bytes += len(block)
@@ -276,10 +279,10 @@ class Intake:
         self._settled = now
         cursor = self._cursor
         if cursor is None or cursor.round.index != round_.index:
-            wanted = list(map(self.queues.get, map(_session_of, round_.sessions)))
+            wanted = list(map(self.queues.get, round_.sessions.names))
             if not any(wanted):
                 return
-            cursor = self._cursor = _Cursor(round_, wanted, [span.first for span in round_.sessions], round_.offset)
+            cursor = self._cursor = _Cursor(round_, wanted, list(round_.sessions.firsts), round_.offset)
         for place, offsets in cursor.advance(last).items():
             queue = cursor.wanted[place]
             if queue:

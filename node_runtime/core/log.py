@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.budget import KEPT
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.messages import GENESIS, Member, Policy, Round
+from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, SessionSpans
 
 Read = Callable[[int, int], Sequence[Round]]
 
@@ -20,7 +20,7 @@ BYTES_A_SESSION = 256  # about what a session takes in memory while it is active
 
 
 _NONE = array("I")
-ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, (), _NONE, _NONE, _NONE, _NONE, 0, b"")
+ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, SessionSpans(), _NONE, _NONE, _NONE, _NONE, 0, b"")
 """What stands before the first round of every log."""
 
 

@@ -18,6 +18,8 @@ from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Messa
 from node_runtime.protocol.round_codec import encode_member_round
 
 MAX_BALLOT_BYTES = 256 * 1024
+CROWD = 32  # sessions in one round
+CROWDED_WINDOWS = 4  # how many round windows the next round waits behind theirs
 MAX_IN_FLIGHT = 8 * 1024 * 1024  # bytes of rounds that a peer has not confirmed; what a link of 300 Mbit/s holds in 200 ms
 MAX_PROBE_BYTES = 4 * 1024
 LONGEST_WAIT = 2_000_000  # a process that was paused in the middle of an fsync tells nothing about the disk
@@ -108,14 +110,17 @@ def change_members(core: CoreState, leader: Leader) -> None:
 def close_rounds(core: CoreState, leader: Leader) -> None:
     """Propose the gathered messages once the round is full, complete or old enough.
 
-    They are one round; or one for each writer, all on one ballot, if the writers would alternate too often.
+    They are one round; or one for each writer, all on one ballot, if the writers would alternate too often. While a crowd's
+    round is under way, the next one waits longer: the messages of many clients trickle in, and would make many small rounds.
     """
     pool = leader.gathering
     while pool.count:
         if leader.opened is None:
             leader.opened = core.now
-        due = core.now >= leader.opened + core.timing.round_window
-        if not (due or pool.count >= core.limits.round_messages or _is_complete(core, leader)) or not may_propose(core):
+        is_crowded = len(core.log.last.sessions.names) >= CROWD and core.upto.written < core.log.last.index
+        leader.closes = leader.opened + core.timing.round_window * (CROWDED_WINDOWS if is_crowded else 1)
+        is_due = core.now >= leader.closes or pool.count >= core.limits.round_messages
+        if not (is_due or (not is_crowded and _is_complete(core, leader))) or not may_propose(core):
             return
         messages = pool.take(core.limits.round_messages)
         participants = frozenset(map(_node_of, messages))

@@ -181,7 +181,7 @@ def is_sorted(round_: Round) -> bool:
         return False
     if len(set(times)) == len(times):
         return True
-    names = [span.session for span in round_.sessions]  # the numbers of a session ascend by the encoding itself
+    names = round_.sessions.names  # the numbers of a session ascend by the encoding itself
     return _ascends(list(zip(times, round_.nodes, map(names.__getitem__, round_.session_of), strict=True)))
 
 

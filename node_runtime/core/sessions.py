@@ -92,16 +92,16 @@ class SessionTable:
             if not marks:
                 marks = self._activate(session) if marks is None else marks
                 self._count += not marks
-            marks.extend((first + count - 1, index))
+            marks.fromlist([first + count - 1, index])
             if len(marks) > 2 * most:
                 self._thin(marks, most)
         if self._fading or len(self._active) >= self._generation:
-            self._fade(len(round_.sessions) + 1)
+            self._fade(len(round_.sessions.names) + 1)
 
     def revert(self, round_: Round) -> None:
         """Undo the round that was applied last."""
         assert round_.index > self.final, (round_.index, self.final)
-        for session, _, _ in round_.sessions:
+        for session in round_.sessions.names:
             generation = self._active if session in self._active else self._fading
             marks = generation[session]
             del marks[-2:]

@@ -194,6 +194,7 @@ class Leader:
     gathering: Gathering = field(default_factory=Gathering)
     participants: frozenset[NodeId] = frozenset()
     opened: int | None = None
+    closes: int = 0  # when that round is proposed at the latest
     request: int = 0
     has_more: bool = False  # whether a peer that lacks rounds can be sent more at once
     ballots: dict[int, BallotTimes] = field(default_factory=dict)

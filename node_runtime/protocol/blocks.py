@@ -18,7 +18,8 @@ SEPARATOR = b"#" * 56 + b"\n"
 
 CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 _PRINTABLE = b"\t" + bytes(range(0x20, 0x7F))  # to delete them from a text is the quickest way to find others
-_SESSION = re.compile(r"[A-Za-z0-9_.:-]{1,64}\Z")
+SESSION = "[A-Za-z0-9_.:-]{1,64}"
+_SESSION = re.compile(rf"{SESSION}\Z")
 _NATIVE = re.compile(r"client (?P<session>\S+) time: (?P<time>[0-9]+(?:\.[0-9]+)?) - message: (?P<text>.*)\Z", re.DOTALL)
 _DETAILS = re.compile(rb"Container \d+ \nMensagem: (?:client \S+ time: \d+ - message: )?")
 _SEED = re.compile(r"client\[(?P<session>[0-9]+)\] - (?P<time>[0-9]+(?:\.[0-9]+)?) - M\[(?P<text>[0-9]+)\]\Z")
@@ -64,7 +65,7 @@ def render_block(node: int, body: str) -> bytes:
 
 def native_block(node: int, session: str, time: int, text: str) -> bytes:
     """`render_block` of the `native_body`."""
-    return native_blocks(node, session, ((time, text),))[0]
+    return f"Container {node} \nMensagem: client {session} time: {time} - message: {text}\n".encode()
 
 
 def native_blocks(node: int, session: str, pairs: Iterable[Sequence[Any]]) -> list[bytes]:

@@ -7,23 +7,25 @@ encoded and applied by every node.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
 from itertools import count, repeat
 from json.encoder import encode_basestring
 from json.scanner import make_scanner
-from operator import itemgetter
 from typing import Any, NamedTuple
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.protocol.blocks import are_plain, is_session, native_blocks, text_fault
+from node_runtime.protocol.blocks import SESSION, are_plain, is_session, native_block, native_blocks, text_fault
 from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, NodeId, Row, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, its newline not counted
 _SHORT_LINE = 2048  # bytes; longer texts are checked faster by `text_fault`
 
 _is_valid_session = lru_cache(maxsize=4096)(is_session)
-_single_fields = itemgetter("op", "session", "seq", "time", "message")
+_single_head = re.compile(
+    rf'{{"op": ?"append", ?"session": ?"({SESSION})", ?"seq": ?([1-9][0-9]*), ?"time": ?(0|[1-9][0-9]*), ?"message": ?(?=")'
+).match
 
 
 def _no_constant(name: str) -> object:
@@ -68,24 +70,24 @@ def read_request(line: str) -> dict[str, Any]:
 def read_single(data: bytes, node: NodeId) -> Message | None:
     """The message, if `data` is exactly one short line that appends one printable text; otherwise None.
 
-    This is what most clients send. It is a short way to the result of `read_request` and `read_append`, which judge all else.
+    This is what most clients send, with the fields in the documented order. It is a short way to the result of `read_request`
+    and `read_append`, which judge all else.
     """
     if len(data) > _SHORT_LINE:
         return None
+    line = data.decode("utf-8", "surrogateescape")
+    head = _single_head(line)
+    if head is None:
+        return None
+    session, number, stamp = head.groups()
     try:
-        line = data.decode()
-        request, end = _scan(line, 0)
-        operation, session, seq, time, text = _single_fields(request)
-    except (ValueError, RecursionError, StopIteration, KeyError, TypeError):
+        text, end = _scan(line, head.end())
+    except ValueError:
         return None
-    is_single = operation == "append" and "messages" not in request and line.find("\n") == end == len(line) - 1
-    if not (is_single and type(seq) is int and 1 <= seq <= MAX_SEQ and type(time) is int and 0 <= time <= MAX_TIME):
+    seq, time = int(number), int(stamp)
+    if line[end:] != "}\n" or seq > MAX_SEQ or time > MAX_TIME or not text.isprintable():
         return None
-    if not (type(session) is str and len(session) <= MAX_SESSION and _is_valid_session(session)):
-        return None
-    if not (type(text) is str and text.isprintable()):
-        return None
-    return new_message((time, node, session, seq, native_blocks(node, session, ((time, text),))[0]))
+    return new_message((time, node, session, seq, native_block(node, session, time, text)))
 
 
 def garbage(why: str, code: str = "garbage") -> ClientProtocolError:

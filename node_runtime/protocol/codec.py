@@ -65,7 +65,6 @@ _WELCOME = struct.Struct(
 )  # of the node that answers: its newest version, its journal, the highest level that it can follow
 MAX_REASON = 400  # bytes of the sentence in a refusal
 _U32 = struct.Struct("<I")
-_NOTHING = struct.Struct("")
 _REASONS = tuple(No)
 _time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
 
@@ -299,7 +298,7 @@ def _encode_forward(forward: Forward) -> bytes:
 def _decode_forward(payload: memoryview) -> Forward:
     reader = Reader(bytes(payload))
     term, name_count, count = reader.take(_BATCH)
-    names = [name for (name,) in reader.names(name_count, _NOTHING)]
+    names, _ = reader.names(name_count)
     times, nodes, places, seqs, lengths = reader.columns("qHIQI", count)
     blocks = reader.rest()
     fits = not count or (

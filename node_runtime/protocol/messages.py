@@ -8,7 +8,7 @@ the node's monotonic clock; offsets and sizes are bytes in the shared file.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import IntEnum
 from functools import partial
@@ -73,15 +73,16 @@ ANY_JOURNAL = bytes(16)
 """Stands for the journal that a first member started with, where no list of members names it yet."""
 
 
-class SessionSpan(NamedTuple):
-    """The messages of one session in one round: `length` sequence numbers from `first` on."""
+@value
+class SessionSpans:
+    """The sessions of a round, as columns: each has so many messages (`counts`), with the numbers from its first one on."""
 
-    session: str
-    first: int
-    length: int
+    names: tuple[str, ...] = ()
+    firsts: tuple[int, ...] = ()
+    counts: tuple[int, ...] = ()
 
-
-new_span: Callable[[Iterable[Any]], SessionSpan] = partial(tuple.__new__, SessionSpan)
+    def __iter__(self) -> Iterator[tuple[str, int, int]]:
+        return zip(self.names, self.firsts, self.counts, strict=True)
 
 
 @value
@@ -103,7 +104,7 @@ class Round:
     size: int
     end: int
     count: int
-    sessions: tuple[SessionSpan, ...]
+    sessions: SessionSpans
     times: array[int]
     nodes: array[int]
     session_of: array[int]

@@ -28,7 +28,7 @@ from node_runtime.protocol.messages import (
     Message,
     Policy,
     Round,
-    new_span,
+    SessionSpans,
 )
 from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
 
@@ -41,25 +41,21 @@ _LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the member
 _LEVEL = bytes((254, LEVEL))  # in front of the members and of an expelled key: the log has this level from here on
 _EXPELLED = b"\xff"  # in front of the members, where a seat would be: an expelled key follows
 _U32 = struct.Struct("<I")
+_PLACES = array("I", range(MAX_ROUND_MESSAGES))
 _POLICIES = tuple(Policy)
 _time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
 
 
 def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[Message]) -> Round:
     """Make a round of messages that are sorted already and whose sessions' numbers have no gaps."""
-    names = list(map(_session_of, messages))
-    lengths_of = Counter(names)
-    first_of = dict(zip(reversed(names), map(_seq_of, reversed(messages)), strict=True))
-    sessions = tuple([new_span((name, first_of[name], length)) for name, length in lengths_of.items()])
-    place_of = dict(zip(lengths_of, range(len(lengths_of)), strict=True))
+    sessions, session_of = _sessions_of(messages)
     times, nodes = array("q", map(_time_of, messages)), array("H", map(_node_of, messages))
-    session_of = array("I", map(place_of.__getitem__, names))
     texts = list(map(_block_of, messages))
     lengths = array("I", map(len, texts))
     written = sum(lengths)
     size = written + len(SEPARATOR) if messages else 0
-    head = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions), len(times))
-    spans = [name_bytes(name) + _SPAN.pack(first, length) for name, first, length in sessions]
+    head = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions.names), len(times))
+    spans = map(add, map(name_bytes, sessions.names), map(_SPAN.pack, sessions.firsts, sessions.counts))
     encoded = b"".join((head, *spans, column_bytes(times, nodes, session_of, lengths), *texts))
     return Round(
         index,
@@ -81,6 +77,19 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
     )
 
 
+def _sessions_of(messages: Sequence[Message]) -> tuple[SessionSpans, array[int]]:
+    """The sessions in the order of their first messages, and for each message the place of its session."""
+    names = tuple(map(_session_of, messages))
+    count_of = Counter(names)
+    places, counts = range(len(count_of)), tuple(count_of.values())
+    if len(places) == len(names):
+        return SessionSpans(names, tuple(map(_seq_of, messages)), counts), array("I", places)
+    first_of = dict(zip(reversed(names), map(_seq_of, reversed(messages)), strict=True))
+    place_of = dict(zip(count_of, places, strict=True))
+    sessions = SessionSpans(tuple(count_of), tuple(map(first_of.__getitem__, count_of)), counts)
+    return sessions, array("I", map(place_of.__getitem__, names))
+
+
 def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
     """The round behind `last` that changes who the members are: no messages, and the whole new list in place of blocks.
 
@@ -98,7 +107,7 @@ def encode_member_round(last: Round, term: int, members: tuple[Member, ...], exp
         0,
         offset,
         0,
-        (),
+        SessionSpans(),
         array("q"),
         array("H"),
         none,
@@ -153,7 +162,8 @@ def decode_round(encoded: bytes) -> Round:
         raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
     if count > MAX_ROUND_MESSAGES:
         raise PeerProtocolError("a round's header is out of bounds")
-    sessions = tuple(map(new_span, reader.names(session_count, _SPAN)))
+    names, numbers = reader.names(session_count, _SPAN.size)
+    sessions = SessionSpans(tuple(names), *zip(*_SPAN.iter_unpack(numbers), strict=True))
     times, nodes, session_of, lengths = reader.columns("qHII", count)
     body = reader.at
     members: tuple[Member, ...] = ()
@@ -171,12 +181,13 @@ def decode_round(encoded: bytes) -> Round:
 def _is_whole(round_: Round) -> bool:
     """Whether header, sessions, columns and blocks say the same."""
     written = len(round_.encoded) - round_.body
-    if not round_.count or not round_.sessions:
-        return not (round_.count or round_.sessions or round_.size)
-    names, firsts, counts = zip(*round_.sessions, strict=True)
+    names, firsts, counts = round_.sessions.names, round_.sessions.firsts, round_.sessions.counts
+    if not round_.count or not names:
+        return not (round_.count or names or round_.size)
+    has_one_each = counts.count(1) == len(counts) and round_.session_of == _PLACES[: len(counts)]
     return (
         sum(round_.lengths) == written == round_.size - len(SEPARATOR)
-        and dict(Counter(round_.session_of)) == dict(enumerate(counts))
+        and (has_one_each or dict(Counter(round_.session_of)) == dict(enumerate(counts)))
         and len(set(names)) == len(names)
         and min(firsts) > 0
         and max(map(add, firsts, counts)) <= MAX_SEQ + 1
@@ -205,10 +216,10 @@ def digest_of(encoded: bytes) -> Digest:
 
 def messages_of(round_: Round) -> Iterator[Message]:
     """The messages of a round, one by one, in order."""
-    expected = [span.first for span in round_.sessions]
+    expected = list(round_.sessions.firsts)
     start = round_.body
     for time, node, place, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
-        yield Message(time, node, round_.sessions[place].session, expected[place], round_.encoded[start : start + length])
+        yield Message(time, node, round_.sessions.names[place], expected[place], round_.encoded[start : start + length])
         start += length
         expected[place] += 1
 

@@ -37,20 +37,24 @@ class Reader:
             raise PeerProtocolError("cut short")
         return self._data[start : self.at]
 
-    def names(self, count: int, form: struct.Struct) -> list[tuple[Any, ...]]:
-        """So many names, as `name_bytes` wrote them, each with the fields of a struct that stands behind it."""
-        data, at, entries = self._data, self.at, []
-        for _ in range(count):
-            start, at = at + 1, at + 1 + (data[at] if at < len(data) else 0)
-            if not start < at <= start + MAX_SESSION:
-                raise PeerProtocolError("a session name is out of bounds")
-            name = data[start:at]
-            if at + form.size > len(data) or not name.isascii():
-                raise PeerProtocolError("a session name is cut short or not ASCII")
-            entries.append((name.decode("ascii"), *form.unpack_from(data, at)))
-            at += form.size
+    def names(self, count: int, extra: int = 0) -> tuple[list[str], bytes]:
+        """So many names, as `name_bytes` wrote them; and the `extra` bytes that stand behind each of them, joined."""
+        data, at, names, extras = self._data, self.at, [], []
+        try:
+            for _ in range(count):
+                length = data[at]
+                if not 0 < length <= MAX_SESSION:
+                    raise PeerProtocolError("a session name is out of bounds")
+                end = at + 1 + length
+                names.append(data[at + 1 : end].decode("ascii"))
+                at = end + extra
+                extras.append(data[end:at])
+        except (IndexError, UnicodeDecodeError):
+            raise PeerProtocolError("a session name is cut short or not ASCII") from None
+        if at > len(data):
+            raise PeerProtocolError("cut short")
         self.at = at
-        return entries
+        return names, b"".join(extras)
 
     def columns(self, typecodes: str, count: int) -> list[array[int]]:
         """For each type so many integers, as `column_bytes` wrote them."""

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from node_runtime.core.replication import MAX_IN_FLIGHT
+from node_runtime.core.replication import CROWD, MAX_IN_FLIGHT
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import LinkBusy, LinkChanged, Persisted, Submitted
 from node_runtime.protocol.messages import Ballot, Forward, Grant, Message, No, PeerMessage, Policy, Round, Vote, VoteReply
@@ -431,6 +431,22 @@ def test_the_writers_of_split_rounds_are_all_waited_for() -> None:
     group.submit(1, msg("b", 2, 4, 1))
     group.deliver()
     assert leader.log.last.index == 5
+
+
+@pytest.mark.parametrize(("sessions", "is_written", "waits"), [(CROWD, False, 40), (CROWD, True, 0), (CROWD - 1, False, 0)])
+def test_the_next_round_waits_longer_only_while_that_of_a_crowd_is_under_way(sessions, is_written, waits):
+    group = Group(3)
+    log = group.elect(0).state.log
+    group.submit(0, msg("first"))
+    group.advance(10)
+    group.asleep = set() if is_written else {1, 2}
+    group.submit(0, *(msg(f"s{number}") for number in range(sessions)))
+    group.deliver()
+    group.submit(0, msg("late"))
+    began = group.now
+    while log.last.sessions.names != ("late",):
+        group.advance(1)
+    assert group.now - began == waits * MILLI
 
 
 def test_a_round_closes_at_its_size_limit() -> None:

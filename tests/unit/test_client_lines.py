@@ -189,6 +189,13 @@ def test_rule_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
             assert (request["op"], messages) == ("append", [message])
 
 
+@pytest.mark.parametrize(
+    ("old", "new"), [(b": 3,", b": 03,"), (b"368186", b"0368186"), (b'"3"', b'"\xff"'), (b'"3"', b'"\\x"')]
+)
+def test_the_short_way_takes_nothing_that_only_looks_like_json(old, new):
+    assert read_single(json.dumps(GOOD).encode().replace(old, new) + b"\n", 4) is None
+
+
 def test_the_short_way_takes_exactly_one_line():
     line = json.dumps(GOOD).encode()
     broken = line.replace(b",", b",\n", 1) + b"\n"
