@@ -164,19 +164,19 @@ def _holds(value: float, limit: float, at_least: bool) -> bool:
 
 def writers(result: Result) -> str:
     """Ways to write one log: how fast, and what is lost."""
-
-    def cell(fact: Mapping[str, Any], name: str) -> str:
-        return spread_text(spread(fact[name]))
-
-    names = ("rates", "lost", "lost_by_the_dead", "lost_by_others")
-    rows = [
-        [fact["title"], f"{fact['lines']:,}", *(cell(fact, name) for name in names), fact["safe"]] for fact in result["facts"]
-    ]
-    rows += [[title, "–", "not installed", *["–"] * 4] for title in result["missing"]]
-    lost = ("lost, undisturbed", "lost, of the killed one", "lost, of the others", "safe from a power cut")
-    columns = ("way", "lines of each", "lines/s", *lost)
-    runs = len(result["facts"][0]["rates"])
-    caption = f"{result['writers']} processes; {runs} runs of each kind, medians (least–greatest)."
+    heads = {
+        "rates": "lines/s",
+        "lost": "lost, undisturbed",
+        "lost_by_the_dead": "lost, of the killed one",
+        "lost_by_others": "lost, of the others",
+        "lost_with_the_power": "lost in a power cut",
+    }
+    rows = [[fact["title"], *(spread_text(spread(fact.get(name, []))) for name in heads)] for fact in result["facts"]]
+    rows += [[title, "not installed", *["–"] * 4] for title in result["missing"]]
+    columns, runs = ["way", *heads.values()], len(result["facts"][0]["rates"])
+    caption = f"{result['writers']} processes × {result['lines']:,} lines; medians (least–greatest) of {runs}."
+    if result["no_power_cuts"]:
+        caption += f" No power was cut: {result['no_power_cuts']}"
     return "\n\n".join([machine_line(result), table(columns, rows), caption])
 
 

@@ -1,7 +1,7 @@
 """Ten processes write one log: `import votesync` beside what people use instead. Lines a second, and lines that are lost.
 
-Each way is measured twice: undisturbed, and with one writer that is killed halfway. Of that one, the lines count whose call has
-returned; the others have to write all of theirs, however long they wait for the dead one.
+Each way is measured undisturbed, with one writer that is killed halfway, and with a power cut halfway. Of a writer that dies,
+the lines count whose call has returned; the others have to write all of theirs, however long they wait for the dead one.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import socket
 import sqlite3
 import tempfile
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -28,6 +28,7 @@ from threading import BrokenBarrierError
 from typing import Any, NamedTuple
 
 import votesync
+from benchmarks import power
 from benchmarks.procs import BenchmarkError, Processes
 from benchmarks.store import Result, say
 from benchmarks.systems.base import MEMBERS
@@ -45,21 +46,16 @@ Write = Callable[[str], object]
 class Way:
     """How many processes write one log.
 
-    `place` starts what it needs in an empty directory, and `writer` begins in each process. `finished` returns when all that
-    they have left is written, and `lines` reads the log. `safe` says which lines outlive a power cut.
+    `place` starts what it needs in a directory, and `writer` begins in each process. `finished` returns when all that
+    they have left is written, and `lines` reads the log.
     """
 
     title: str
-    safe: str
     place: Callable[[Path], AbstractContextManager[Any]]
     writer: Callable[[Any], AbstractContextManager[Write]]
     lines: Callable[[Any], Iterable[str]]
     finished: Callable[[Any], None] = lambda _: None
     needs: str | None = None  # a program
-
-    def share(self, lines: int) -> int:
-        """How many of these lines each process writes: a tenth where every line waits for a disk, which takes long enough."""
-        return max(2, lines // 10) if self.safe == "all" else lines
 
 
 class Outcome(NamedTuple):
@@ -68,6 +64,10 @@ class Outcome(NamedTuple):
     seconds: float
     due: list[int]
     present: Counter[int]
+
+    def lost(self, numbers: Iterable[int] = range(WRITERS)) -> int:
+        """How many lines of these writers are missing."""
+        return sum(max(0, self.due[number] - self.present[number]) for number in numbers)
 
 
 # --- votesync ---
@@ -104,7 +104,9 @@ def _entries(directory: Path) -> Iterator[str]:
 
 @contextlib.contextmanager
 def _file(directory: Path) -> Iterator[Path]:
-    yield directory / "log.txt"
+    path = directory / "log.txt"
+    path.touch()
+    yield path
 
 
 def _locked(*, synced: bool) -> Callable[[Path], AbstractContextManager[Write]]:
@@ -136,6 +138,7 @@ class _Listener:
 
     def __init__(self, path: Path) -> None:
         self.path, self.queue, self._over = path, _fork.Queue(), _fork.Event()
+        path.touch()
         self.process = _fork.Process(target=self._work)
 
     def _work(self) -> None:
@@ -146,7 +149,8 @@ class _Listener:
 
     def finish(self) -> None:
         """Let it write what is left; a writer that died with the queue's lock makes it wait for ever."""
-        self._over.set()
+        if self.process.is_alive():  # an event waits for a process that died while it waited
+            self._over.set()
         self.process.join(PATIENCE)
         self.process.kill()
         self.process.join()
@@ -169,10 +173,11 @@ def _redis(fsync: str) -> Callable[[Path], AbstractContextManager[Path]]:
     @contextlib.contextmanager
     def place(directory: Path) -> Iterator[Path]:
         path = directory / "redis.sock"
+        path.unlink(missing_ok=True)
         with Processes(directory) as processes:
             settings = ["--port", "0", "--unixsocket", str(path), "--appendonly", "yes", "--appendfsync", fsync, "--save", ""]
             processes.start("redis", ["redis-server", *settings])
-            processes.wait_until(path.exists, 10.0, "Redis to listen")
+            processes.wait_until(lambda: _has_loaded(path), 10.0, "Redis to listen")
             yield path
 
     return place
@@ -183,6 +188,13 @@ def _connected(path: Path) -> Iterator[tuple[socket.socket, Any]]:
     with socket.socket(socket.AF_UNIX) as link, link.makefile("rb") as replies:
         link.connect(str(path))
         yield link, replies
+
+
+def _has_loaded(path: Path) -> bool:
+    with contextlib.suppress(OSError), _connected(path) as (link, replies):
+        link.sendall(b"LLEN log\r\n")
+        return bool(replies.readline().startswith(b":"))
+    return False
 
 
 @contextlib.contextmanager
@@ -210,7 +222,7 @@ def _database(directory: Path) -> Iterator[Path]:
     path = directory / "log.sqlite"
     with contextlib.closing(sqlite3.connect(path)) as database:
         database.execute("PRAGMA journal_mode=WAL")
-        database.execute("CREATE TABLE log (id INTEGER PRIMARY KEY, line TEXT)")
+        database.execute("CREATE TABLE IF NOT EXISTS log (id INTEGER PRIMARY KEY, line TEXT)")
     yield path
 
 
@@ -229,94 +241,107 @@ def _rows(path: Path) -> list[str]:
         return [line for (line,) in database.execute("SELECT line FROM log ORDER BY id")]
 
 
-SECOND = "all but the last second"
 WAYS = (
-    Way("votesync, `append`", "all", _cluster, _append, _entries),
-    Way("votesync, `LogHandler`", "what is in the file", _cluster, lambda at: _logged(votesync.LogHandler(at)), _entries),
-    Way("`flock`, append", "what the kernel wrote back", _file, _locked(synced=False), _text),
-    Way("`flock`, append, `fdatasync`", "all", _file, _locked(synced=True), _text),
-    Way(
-        "`QueueListener`",
-        "what the kernel wrote back",
-        _queue,
-        lambda at: _logged(QueueHandler(at.queue)),
-        lambda at: _text(at.path),
-        _Listener.finish,
-    ),
-    Way("Redis list, `appendfsync everysec`", SECOND, _redis("everysec"), _pushed, _listed, needs="redis-server"),
-    Way("Redis list, `appendfsync always`", "all", _redis("always"), _pushed, _listed, needs="redis-server"),
-    Way("SQLite, WAL, `synchronous=NORMAL`", "up to the last checkpoint", _database, _inserted("NORMAL"), _rows),
-    Way("SQLite, WAL, `synchronous=FULL`", "all", _database, _inserted("FULL"), _rows),
+    Way("votesync, `append`", _cluster, _append, _entries),
+    Way("votesync, `LogHandler`", _cluster, lambda at: _logged(votesync.LogHandler(at)), _entries),
+    Way("`flock`, append", _file, _locked(synced=False), _text),
+    Way("`flock`, append, `fdatasync`", _file, _locked(synced=True), _text),
+    Way("`QueueListener`", _queue, lambda at: _logged(QueueHandler(at.queue)), lambda at: _text(at.path), _Listener.finish),
+    Way("Redis list, `appendfsync everysec`", _redis("everysec"), _pushed, _listed, needs="redis-server"),
+    Way("Redis list, `appendfsync always`", _redis("always"), _pushed, _listed, needs="redis-server"),
+    Way("SQLite, WAL, `synchronous=NORMAL`", _database, _inserted("NORMAL"), _rows),
+    Way("SQLite, WAL, `synchronous=FULL`", _database, _inserted("FULL"), _rows),
 )
 
 
 # --- measuring ---
 
 
-def writers(directory: Path, lines: int, repetitions: int, ways: Iterable[Way] = WAYS) -> Result:
+def writers(directory: Path, lines: int, repetitions: int) -> Result:
     """All ways in turn, so that a slow phase of the machine affects all alike."""
-    runs = {way.title: (way, list[Outcome](), list[Outcome]()) for way in ways}
-    missing = [way.title for way in ways if way.needs is not None and shutil.which(way.needs) is None]
-    for _ in range(repetitions):
-        for title, (way, calm, deadly) in runs.items():
-            if title not in missing:
-                calm.append(run(directory, way, way.share(lines), kills=False))
-                deadly.append(run(directory, way, way.share(lines), kills=True))
-                say(f"{title}: {sum(calm[-1].present.values()) / calm[-1].seconds:,.0f} lines/s")
-    facts = [
-        {
-            "title": title,
-            "safe": way.safe,
-            "lines": way.share(lines),
-            "rates": [round(sum(one.present.values()) / one.seconds, 1) for one in calm],
-            "lost": [_lost(one, range(WRITERS)) for one in calm],
-            "lost_by_the_dead": [_lost(one, [0]) for one in deadly],
-            "lost_by_others": [_lost(one, range(1, WRITERS)) for one in deadly],
-        }
-        for title, (way, calm, deadly) in runs.items()
-        if title not in missing
-    ]
-    return {"writers": WRITERS, "facts": facts, "missing": missing}
-
-
-def _lost(one: Outcome, numbers: Iterable[int]) -> int:
-    return sum(max(0, one.due[number] - one.present[number]) for number in numbers)
+    ways = [way for way in WAYS if way.needs is None or shutil.which(way.needs)]
+    no_power_cuts = power.why_not()
+    figures = {way.title: defaultdict[str, list[float]](list) for way in ways}
+    for way in ways * repetitions:
+        calm, deadly = run(directory, way, lines, kills=False), run(directory, way, lines, kills=True)
+        row = figures[way.title]
+        row["rates"].append(round(calm.present.total() / calm.seconds, 1))
+        row["lost"].append(calm.lost())
+        row["lost_by_the_dead"].append(deadly.lost([0]))
+        row["lost_by_others"].append(deadly.lost(range(1, WRITERS)))
+        if no_power_cuts is None:
+            row["lost_with_the_power"].append(run_until_power_cut(directory, way, lines).lost())
+        say(f"{way.title}: {dict(row)}")
+    return {
+        "writers": WRITERS,
+        "lines": lines,
+        "facts": [{"title": title, **row} for title, row in figures.items()],
+        "missing": [way.title for way in WAYS if way not in ways],
+        "no_power_cuts": no_power_cuts,
+    }
 
 
 def run(directory: Path, way: Way, lines: int, *, kills: bool) -> Outcome:
-    """Let all writers write so many lines each; with `kills`, the first one is killed when it has written half of its own.
+    """Let all writers write so many lines each; with `kills`, the first one is killed when it has written half of its own."""
+    with tempfile.TemporaryDirectory(prefix="writers-", dir=directory) as home, way.place(Path(home)) as place:
+        processes, handed = _start(way, place, lines)
+        began = time.monotonic()
+        while kills and handed[0] < lines // 2 and processes[0].is_alive():
+            time.sleep(0.0002)
+        if kills:
+            processes[0].kill()
+        _wait(processes, handed)
+        way.finished(place)
+        due = [handed[0] if kills else lines, *[lines] * (WRITERS - 1)]
+        return Outcome(time.monotonic() - began, due, _counted(way.lines(place)))
 
-    Raises: BenchmarkError where the writers cannot begin.
+
+def run_until_power_cut(directory: Path, way: Way, lines: int) -> Outcome:
+    """Cut the power of writers and servers when half of all lines are written; then start the servers again, and read."""
+    with tempfile.TemporaryDirectory(prefix="writers-", dir=directory) as home, power.Disk(Path(home)) as disk:
+        with way.place(disk.root) as place:
+            disk.sync()
+            processes, handed = _start(way, place, lines)
+            began = time.monotonic()
+            while sum(handed) < WRITERS * lines // 2 and any(process.is_alive() for process in processes):
+                time.sleep(0.0002)
+            seconds, due = time.monotonic() - began, list(handed)
+            for process in processes:
+                process.kill()
+            disk.cut_power()
+            _wait(processes, handed)
+        with way.place(disk.root) as place:
+            return Outcome(seconds, due, _counted(way.lines(place)))
+
+
+def _start(way: Way, place: Any, lines: int) -> tuple[list[Any], Any]:
+    """Let all writers begin at once; returns them, and for each the number of calls that have returned so far.
+
+    Raises: BenchmarkError where they cannot begin.
     """
     handed, ready = _fork.RawArray("Q", WRITERS), _fork.Barrier(WRITERS + 1)
-    with tempfile.TemporaryDirectory(prefix="writers-", dir=directory) as home, way.place(Path(home)) as place:
 
-        def work(number: int) -> None:
-            with way.writer(place) as write:
-                ready.wait(PATIENCE)
-                for count in range(lines):
-                    write(f"{number} {count} paid 12.50")
-                    handed[number] = count + 1
-
-        processes = [_fork.Process(target=work, args=(number,)) for number in range(WRITERS)]
-        for process in processes:
-            process.start()
-        try:
+    def work(number: int) -> None:
+        with way.writer(place) as write:
             ready.wait(PATIENCE)
-            began = time.monotonic()
-            while kills and handed[0] < lines // 2 and processes[0].is_alive():
-                time.sleep(0.0002)
-            if kills:
-                processes[0].kill()
-            _wait(processes, handed)
-            way.finished(place)
-            seconds = time.monotonic() - began
-        except BrokenBarrierError:
-            raise BenchmarkError(f"{way.title}: the writers cannot begin") from None
-        seen = {match.groups() for line in way.lines(place) if (match := _LINE.fullmatch(line))}
-    return Outcome(
-        seconds, [handed[0] if kills else lines, *[lines] * (WRITERS - 1)], Counter(int(number) for number, _ in seen)
-    )
+            for count in range(lines):
+                write(f"{number} {count} paid 12.50")
+                handed[number] = count + 1
+
+    processes = [_fork.Process(target=work, args=(number,)) for number in range(WRITERS)]
+    for process in processes:
+        process.start()
+    try:
+        ready.wait(PATIENCE)
+    except BrokenBarrierError:
+        raise BenchmarkError(f"{way.title}: the writers cannot begin") from None
+    return processes, handed
+
+
+def _counted(lines: Iterable[str]) -> Counter[int]:
+    """How many different whole lines there are of each writer."""
+    whole = {match.groups() for line in lines if (match := _LINE.fullmatch(line))}
+    return Counter(int(number) for number, _ in whole)
 
 
 def _wait(processes: list[Any], handed: Any) -> None:
