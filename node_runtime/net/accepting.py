@@ -14,7 +14,7 @@ from node_runtime.protocol.config import Address
 
 _AT_ONCE = 4
 _MOST_GONE = 16  # those that have hung up already cost little, but nobody should wait in the queue behind thousands of them
-_PAUSE_S = 0.001  # for each connection that was accepted
+_PAUSE_S = 0.001  # for each connection that was accepted, or for four that were gone
 _NO_DESCRIPTOR_S = 0.5  # pause when the process has no descriptor left
 _LISTEN_BACKLOG = 4096
 
@@ -84,7 +84,7 @@ class Acceptor:
             task = loop.create_task(serve(sock, self._protocol))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-        loop.call_later(pause * max(taken, 1), self._listen, listener)
+        loop.call_later(pause * max(taken, gone * _AT_ONCE // _MOST_GONE, 1), self._listen, listener)
 
 
 def _accept_one(listener: socket.socket) -> socket.socket:

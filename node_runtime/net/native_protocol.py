@@ -340,5 +340,6 @@ class NativeTalk:
             self._refuse(garbage(f"more than {_MAX_HELD} invalid requests in one session"))
 
     def _refuse(self, error: ClientProtocolError) -> None:
+        self.overhead += 2  # the request, and the connection that ends with it
         self._port.on_refused("client", error.code)
         self._sink.refuse(error_line(error.code, str(error), retry=error.retry))

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 
 from node_runtime.clock import busy_ticks
+from node_runtime.net.accepting import Acceptor
 from node_runtime.net.pacing import SLICE, Pacer
+from node_runtime.protocol.config import Address
 from tests.waiting import eventually, run
 
 
@@ -74,5 +77,28 @@ def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
         pacer.resume()
         assert pacer._backlog_timer.when() - began >= 0.039
         pacer.close()
+
+    run(work())
+
+
+def test_rule_61_connections_that_are_gone_are_taken_at_4000_a_second_at_most():
+    async def work():
+        loop = asyncio.get_running_loop()
+        reached = loop.create_future()
+
+        class Last(asyncio.Protocol):
+            def connection_made(self, transport):
+                reached.set_result(loop.time())
+                transport.close()
+
+        acceptor = Acceptor(Address("127.0.0.1", 0), Last, lambda: False)
+        await acceptor.start()
+        address = "127.0.0.1", acceptor.addresses[0].port
+        for _ in range(112):
+            socket.create_connection(address).close()
+        with socket.create_connection(address):
+            began = loop.time()
+            assert await reached - began >= 112 / 4000 * 0.9
+        acceptor.close()
 
     run(work())
