@@ -8,14 +8,16 @@ again from the others (rule 21).
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import NamedTuple
 
+from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, first_frame
 from node_runtime.disk.index import Resume, RoundMap
 from node_runtime.disk.storage import Storage, create_durably, opened, write_all, write_zeros
 from node_runtime.errors import JournalError, PeerProtocolError
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import unpack_rounds
 
@@ -24,6 +26,8 @@ _COPY = 1024 * 1024
 
 OnFrame = Callable[[int, Sequence[Round], int], None]
 """Called for each sound frame with (after, rounds, decided): the rounds replace everything after round `after`."""
+OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
+"""Called before any frame with the checkpoint that a replay begins with, its sessions, and the base of a compacted log."""
 
 
 class Tail(Enum):
@@ -81,6 +85,7 @@ class Scan:
         self.map = RoundMap()
         self.synced = 0
         self.term = 0
+        self.first_needed = 1  # the segment in which the log begins
         self.segments = segment_numbers(storage, directory)
 
     def path(self, number: int) -> str:
@@ -100,6 +105,24 @@ class Scan:
             with opened(self._storage, self.path(number)) as handle:
                 end, offset = self._replay_segment(number, handle, offset), SEGMENT_HEADER
         return end
+
+    def replay_from(self, files: CheckpointFiles, on_checkpoint: OnCheckpoint | None, *, is_compacted: bool) -> End | None:
+        """Feed the newest checkpoint that can be used, and the frames behind it. None: the beginning of the log is lost."""
+        files.load(self.can_resume)
+        if files.base is None and (files.listed(BASE) or (is_compacted and self.segments[:1] > [1])):
+            return None  # a later checkpoint cannot stand in: the file may not be fsynced that far (rule 93)
+        first, resume = [(file and files.resume(file.round.index)) or BEGINNING for file in (files.base, files.newest)]
+        self.first_needed = first.segment
+        if not set(self.segments).issuperset(range(first.segment, resume.segment)):
+            files.forget_all_but_base()
+            resume = first
+        newest = files.newest
+        if newest is None:
+            return self.replay()
+        if on_checkpoint is not None:
+            on_checkpoint(newest.checkpoint, files.sessions(newest), None if files.base is None else files.base.round)
+        self.term = newest.round.term
+        return self.replay(newest.round.index, resume)
 
     def can_resume(self, resume: Resume, round_: Round | None) -> bool:
         """Whether the segment of `resume` is there, and if a round is given, whether the frame there holds it.

@@ -148,6 +148,6 @@ def fill(storage: Storage, root: str, rounds: Sequence[Round], *, segment: int =
     ends = []
     for round_ in rounds:
         journal.append(round_.index - 1, (round_,), round_.index, round_.offset)
-        ends.append(journal._end)
+        ends.append(journal._segments.end)
     journal.close()
     return ends

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from node_runtime.disk.journal import JOURNAL_DIR, LOCK_NAME
+from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
 from node_runtime.disk.shared_file import MARK_DIR, OUTPUT_NAME, REPLACED
 from node_runtime.disk.term_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers

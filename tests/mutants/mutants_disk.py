@@ -15,9 +15,9 @@ MUTANTS = (
     Mutant(
         "append without fsync",
         "1",
-        "disk/journal.py",
-        "            write_all(storage, self._handle, frame, start)\n            storage.fdatasync(self._handle)\n",
-        "            write_all(storage, self._handle, frame, start)\n",
+        "disk/segments.py",
+        "        write_all(storage, self._handle, frame, start)\n        storage.fdatasync(self._handle)\n",
+        "        write_all(storage, self._handle, frame, start)\n",
         (DISK, DUTIES),
     ),
     Mutant(
@@ -103,11 +103,11 @@ MUTANTS = (
     Mutant(
         "fsync error tried again",
         "24",
-        "disk/journal.py",
-        "            write_all(storage, self._handle, frame, start)\n            storage.fdatasync(self._handle)\n",
-        "            write_all(storage, self._handle, frame, start)\n            try:\n"
-        "                storage.fdatasync(self._handle)\n            except OSError:\n"
-        "                storage.fdatasync(self._handle)\n",
+        "disk/segments.py",
+        "        write_all(storage, self._handle, frame, start)\n        storage.fdatasync(self._handle)\n",
+        "        write_all(storage, self._handle, frame, start)\n        try:\n"
+        "            storage.fdatasync(self._handle)\n        except OSError:\n"
+        "            storage.fdatasync(self._handle)\n",
         (DISK, DUTIES),
     ),
     Mutant(
@@ -121,7 +121,7 @@ MUTANTS = (
     Mutant(
         "unsure tail not written again",
         "24",
-        "disk/journal.py",
+        "disk/segments.py",
         "        for at in range(end.first_unsure, end.offset, _COPY):\n",
         "        for at in range(0):\n",
         (DISK,),
@@ -162,12 +162,12 @@ MUTANTS = (
     Mutant(
         "foreign journal accepted", "27", "disk/term_file.py", "    if stored[0] != own[0]:\n", "    if False:\n", (JOURNAL,)
     ),
-    Mutant("second user let in", "27", "disk/journal.py", "    if not storage.lock(lock):\n", "    if False:\n", (JOURNAL,)),
-    Mutant("start empty without the state", "28", "disk/journal.py", "        if there:\n", "        if False:\n", (JOURNAL,)),
+    Mutant("second user let in", "27", "disk/data_dir.py", "    if not storage.lock(lock):\n", "    if False:\n", (JOURNAL,)),
+    Mutant("start empty without the state", "28", "disk/data_dir.py", "        if there:\n", "        if False:\n", (JOURNAL,)),
     Mutant(
         "start empty without the rounds",
         "28",
-        "disk/journal.py",
+        "disk/data_dir.py",
         "    if not there and state.state != HardState() and not state.state.recovering:",
         "    if False:\n",
         (JOURNAL,),
@@ -223,7 +223,7 @@ MUTANTS = (
     Mutant(
         "a full disk ends the node",
         "25",
-        "disk/journal.py",
+        "disk/segments.py",
         "            if error.errno not in platform.FULL:\n",
         "            if True:\n",
         (
@@ -241,7 +241,7 @@ MUTANTS = (
     Mutant(
         "an empty journal needs a sound watermark",
         "28",
-        "disk/journal.py",
+        "disk/segments.py",
         "if new or self._storage",
         "if self._storage",
         ("tests/component/test_journal.py::test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark",),
