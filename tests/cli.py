@@ -2,14 +2,19 @@
 
 import contextlib
 import os
+import subprocess
 import sys
 import tempfile
+from pathlib import Path
 from subprocess import CompletedProcess
 from unittest import mock
 
 import pytest
 
+from tests.waiting import LIMIT
 from votesync_cli.app import main
+
+ROOT = Path(__file__).resolve().parents[1]
 
 
 def votesync(directory, *words, code=0, **environment):
@@ -27,7 +32,18 @@ def votesync(directory, *words, code=0, **environment):
         out.seek(0)
         err.seek(0)
         done = CompletedProcess(words, int(ended.value.code or 0), out.read(), err.read())
-    said = f"votesync {' '.join(words)} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
-    assert "Traceback" not in done.stderr, said
-    assert code in {None, done.returncode}, said
+    transcript = f"votesync {' '.join(words)} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    assert "Traceback" not in done.stderr, transcript
+    assert code in {None, done.returncode}, transcript
+    return done
+
+
+def python(*words, code=0, env=None, **how):
+    """Run a Python of its own that finds this checkout, and check its exit code. `how` is passed on to `subprocess.run`."""
+    how = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "timeout": LIMIT, **how}
+    done = subprocess.run(
+        [sys.executable, *words], env={**os.environ, "PYTHONPATH": str(ROOT), **(env or {})}, check=False, **how
+    )
+    assert "Traceback" not in done.stderr, done.stderr
+    assert done.returncode == code, done.stderr
     return done

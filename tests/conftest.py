@@ -9,6 +9,7 @@ import pytest
 from hypothesis import settings
 
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.progress import redirect_progress
 
 # The time for an example depends on the load of the machine, so it has no deadline.
 settings.register_profile("votesync", deadline=None)
@@ -62,3 +63,11 @@ def base_image(engine):
             return name
     unavailable("no image with Python is on this machine: set VOTESYNC_BASE_IMAGE")
     return None
+
+
+@pytest.fixture
+def progress():
+    """The lines of progress that the test has caused so far."""
+    lines = []
+    with redirect_progress(lines.append):
+        yield lines

@@ -7,11 +7,12 @@ LIMIT = 180.0  # seconds; a busy machine may be ten times slower than a quiet on
 
 
 def until(condition, what):
-    """Wait until `condition` holds; the test fails with `what` if it never does."""
+    """Wait until `condition` holds, and return its value; the test fails with `what` if it never does."""
     deadline = time.monotonic() + LIMIT
-    while not condition():
+    while not (value := condition()):
         assert time.monotonic() < deadline, f"waited {LIMIT:g} s in vain: {what}"
         time.sleep(0.02)
+    return value
 
 
 async def eventually(condition):

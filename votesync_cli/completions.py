@@ -16,7 +16,7 @@ from votesync_cli.chaos.fault_words import ROLES
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.sources import DEFAULT_FILE, find
 
-LONGEST = 1024 * 1024  # characters of a compose file that are searched
+_LONGEST = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
 
 Completer = Callable[[typer.Context, str], list[str]]
@@ -56,7 +56,7 @@ def _services(ctx: typer.Context) -> list[str]:
     """The names under `services:`; none where the file cannot be read."""
     try:
         with _compose_file(ctx).open(encoding="utf-8", errors="replace") as stream:
-            text = stream.read(LONGEST)
+            text = stream.read(_LONGEST)
     except OSError:
         return []
     section = re.search(r"(?m)^services:[ \t]*(?:#.*)?\n((?:[ \t#].*\n|\n)*)", text + "\n")

@@ -5,7 +5,8 @@ The exit codes are explained in docs/EXIT_CODES.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
 
@@ -90,3 +91,12 @@ def check_range(option: str, value: float, least: float, most: float) -> None:
     """
     if not least <= value <= most:
         raise UsageError(f"{option} cannot be {value:.16g}.", f"It must be a number from {least:.16g} to {most:.16g}.")
+
+
+@contextlib.contextmanager
+def importing() -> Iterator[None]:
+    """Raise EnvironmentFault if a package that the block imports is missing."""
+    try:
+        yield
+    except ImportError as error:
+        raise EnvironmentFault(f"The Python package {error.name} is not installed.", "Install votesync again.") from None

@@ -19,7 +19,7 @@ from votesync_cli.errors import UsageError, nearest
 from votesync_cli.project.spec import OPTIONS, ClusterSpec, flag_of
 
 YEAR = 31_536_000
-NAMES = "A node's id or service; or leader, follower, writer, minority, majority, all."
+_NODE_HELP = "A node's id or service; or leader, follower, writer, minority, majority, all."
 
 
 def duration(text: object) -> float:
@@ -73,7 +73,7 @@ def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> No
 
 
 NodesArgument = Annotated[
-    list[str], typer.Argument(metavar="NODE...", help=NAMES, autocompletion=completions.nodes, show_default=False)
+    list[str], typer.Argument(metavar="NODE...", help=_NODE_HELP, autocompletion=completions.nodes, show_default=False)
 ]
 TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=seconds)]
 RunOption = Annotated[

@@ -23,7 +23,7 @@ def say(text: str) -> None:
 
 
 @contextlib.contextmanager
-def told_to(listener: Callable[[str], None]) -> Iterator[None]:
+def redirect_progress(listener: Callable[[str], None]) -> Iterator[None]:
     """Let `listener` have the progress of this block, instead of stderr."""
     token = _listener.set(listener)
     try:

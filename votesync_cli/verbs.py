@@ -219,20 +219,8 @@ def _crashed(error: Exception) -> int:
         if isinstance(cause, KeyboardInterrupt):  # a second Ctrl-C surfaces as the complaint of a lock
             return 130
         cause = cause.__cause__ or cause.__context__
-    if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
-        return print_error(
-            EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
-        )
-    if isinstance(error, FileNotFoundError) and _is_nowhere():
-        return print_error(EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~"))
-    if isinstance(error, FileNotFoundError) and error.filename:
-        return print_error(
-            EnvironmentFault(f"There is no {error.filename}.", "Check its name, or start a cluster with `votesync up`.")
-        )
-    if isinstance(error, OSError) and error.filename:
-        return print_error(
-            EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions.")
-        )
+    if isinstance(error, OSError) and (fault := _explained(error)):
+        return print_error(fault)
     with tempfile.NamedTemporaryFile("w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8") as kept:
         traceback.print_exception(error, file=kept)
     what = "".join(traceback.format_exception_only(error)).strip()
@@ -240,10 +228,15 @@ def _crashed(error: Exception) -> int:
     return 1
 
 
-def _is_nowhere() -> bool:
-    """Whether the current directory was deleted."""
-    try:
-        os.getcwd()
-    except FileNotFoundError:
-        return True
-    return False
+def _explained(error: OSError) -> EnvironmentFault | None:
+    if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+        return EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
+    if isinstance(error, FileNotFoundError):
+        try:
+            os.getcwd()
+        except FileNotFoundError:
+            return EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~")
+        fault = EnvironmentFault(f"There is no {error.filename}.", "Check its name, or start a cluster with `votesync up`.")
+    else:
+        fault = EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions.")
+    return fault if error.filename else None

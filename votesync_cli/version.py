@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 from node_runtime import __version__
+from votesync_cli.programs import output_of
 
 _HERE = Path(__file__).resolve().parent
 _COMMIT = _HERE / "commit.txt"  # written into packages by hatch_build.py
@@ -21,8 +21,4 @@ def full_version() -> str:
 
 def checked_out() -> str:
     """The commit of this checkout, with `-dirty` behind it if files were changed; empty without git."""
-    command = ["git", "describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"]
-    try:
-        return subprocess.run(command, cwd=_HERE, capture_output=True, encoding="ascii", timeout=5, check=True).stdout.strip()
-    except (OSError, ValueError, subprocess.SubprocessError):
-        return ""
+    return output_of(["git", "describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"], cwd=_HERE)

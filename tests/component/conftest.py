@@ -1,7 +1,12 @@
-"""A project that several files of component tests use."""
+"""Projects that several files of component tests use."""
+
+import contextlib
 
 import pytest
 
+from tests.component import local_projects as toy
+from tests.waiting import until
+from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.project.compose_file import load, render
 from votesync_cli.project.sources import find
 from votesync_cli.project.spec import ClusterSpec
@@ -13,3 +18,34 @@ def project(tmp_path):
     file = tmp_path / "compose.yml"
     file.write_text(render(ClusterSpec(cluster="c", nodes=5, faults=True, image="i", uid=1, gid=1)))
     return load(find(file, {}), "c")
+
+
+@pytest.fixture
+def launch(tmp_path):
+    """Starts toy services on the local engine, by default one node. After the test, `down` has to leave nothing running."""
+    toys = []
+
+    def start(*services, directory=tmp_path, name="toy"):
+        toys.append(toy.project(directory, *services or [toy.node(directory, 0)], name=name))
+        toy.start_all(LocalEngine(), toys[-1])
+        return toys[-1]
+
+    yield start
+    for project in toys:
+        toy.remove_all(LocalEngine(), project)
+    toy.sweep(tmp_path)
+
+
+@pytest.fixture
+def local(launch):
+    """The local engine."""
+    with contextlib.closing(LocalEngine()) as engine:
+        yield engine
+
+
+@pytest.fixture
+def waiter(launch):
+    """A project whose one toy node has started, and waits for signals."""
+    project = launch()
+    until(lambda: "up" in toy.log_of(project, "cluster_sync_1"), "the service starts")
+    return project

@@ -8,14 +8,11 @@ import socketserver
 import struct
 import tempfile
 import threading
-from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from urllib.parse import unquote
 
 from votesync_cli.engines.docker.engine import DockerEngine
-
-Answer = Callable[["Exchange"], None]
 
 
 class Exchange(BaseHTTPRequestHandler):
@@ -114,7 +111,7 @@ class FakeDocker:
         """An engine on this socket."""
         import docker
 
-        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), "20.10.24", rootless=False, own_kernel=True)
+        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), rootless=False, own_kernel=True)
 
     def __enter__(self):
         self._server = _Server(str(self.directory / "docker.sock"), Exchange)

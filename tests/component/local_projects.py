@@ -4,13 +4,13 @@ import contextlib
 import os
 import signal
 import sys
-from pathlib import Path
+from dataclasses import replace
 
 import psutil
 
 from tests.ports import RESERVED
 from votesync_cli.engines.local.processes import marked
-from votesync_cli.project.project_files import make_directory, owner_of
+from votesync_cli.project.project_files import make_directory, user_of
 from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Service
 
 # Announces its start, then waits forever; on SIGTERM it prints a last word and exits with 0.
@@ -21,10 +21,9 @@ print("up", os.getpid(), flush=True)
 while True:
     signal.pause()
 """
-STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True)\nwhile True: signal.pause()"
 
 
-def service(name, code, directory, *, id=0, role="client", **said):
+def service(name, code, directory, *, id=0, role="client", **variables):
     """A service whose process is `python -c code`."""
     return Service(
         name=name,
@@ -32,7 +31,7 @@ def service(name, code, directory, *, id=0, role="client", **said):
         id=id,
         image="none",
         command=(sys.executable, "-c", code),  # `python` may be a shim that needs its working directory
-        environment={"ID": str(id), "SHARED_DIR": "/shared", "DATA_DIR": "/data", **said},
+        environment={"ID": str(id), "SHARED_DIR": "/shared", "DATA_DIR": "/data", **variables},
         volumes=(
             Mount(directory / "shared_data", "/shared"),
             Mount(directory / ".votesync" / "data" / name, "/data"),
@@ -40,12 +39,11 @@ def service(name, code, directory, *, id=0, role="client", **said):
     )
 
 
-def node(directory, id, code=WAITER, *, ports=(), sick=False, **said):
+def node(directory, id, code=WAITER, *, ports=(), sick=False, **variables):
     """A service that looks like a node; `sick` gives it a health check that fails immediately."""
-    said = {"PORT": str(RESERVED[id]), "CLUSTER_PORT": str(RESERVED[25 + id]), **said}
-    made = service(f"cluster_sync_{id + 1}", code, directory, id=id, role="node", **said)
-    values = {field: getattr(made, field) for field in made.__dataclass_fields__}
-    return Service(**{**values, "ports": ports, "healthcheck": Healthcheck(("true",), start_period=0.0) if sick else None})
+    variables = {"PORT": str(RESERVED[id]), "CLUSTER_PORT": str(RESERVED[25 + id]), **variables}
+    made = service(f"cluster_sync_{id + 1}", code, directory, id=id, role="node", **variables)
+    return replace(made, ports=ports, healthcheck=Healthcheck(("true",), start_period=0.0) if sick else None)
 
 
 def project(directory, *services, name="toy"):
@@ -55,10 +53,10 @@ def project(directory, *services, name="toy"):
 
 def start_all(engine, made):
     """What `up` does, without waiting for anything."""
-    engine.prepare(made, lambda _: None)
+    engine.prepare(made)
     for one in made.services:
         for mount in one.volumes:
-            make_directory(mount.source, owner_of(one))
+            make_directory(mount.source, user_of(one))
         engine.create(made, one)
     engine.close()
 
@@ -70,9 +68,16 @@ def remove_all(engine, made):
     engine.teardown(made)
 
 
-def seen(engine, made, name):
+def seen(engine, made, name="cluster_sync_1"):
     """One service as the engine finds it."""
     return next(one for one in engine.observe(made) if one.service == name)
+
+
+def pid_of(engine, made, name="cluster_sync_1"):
+    """The process of a service, which has to have one."""
+    pid = seen(engine, made, name).pid
+    assert pid is not None
+    return pid
 
 
 def is_alive(pid):
@@ -99,8 +104,3 @@ def log_of(made, name):
 def file_of(made):
     """The engine's state file."""
     return made.state_dir / "local" / made.name / "state.json"
-
-
-def descriptors(pid):
-    """Where the descriptors of a process lead."""
-    return sorted(os.readlink(entry) for entry in Path(f"/proc/{pid}/fd").iterdir())

@@ -32,7 +32,7 @@ class MemoryEngine(Engine):
         if state is not None:
             self.services[name] = replace(self.services[name], state=state, exit_code=exit_code)
 
-    def prepare(self, project, progress):
+    def prepare(self, project):
         self._call("prepare", project.name)
         self.prepared = True
 

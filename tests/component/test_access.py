@@ -10,18 +10,18 @@ from votesync_cli.project.services import Port
 
 def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):
     made = project(tmp_path, *[node(tmp_path, each, ports=(Port(5000, 5900 + each, "0.0.0.0"),)) for each in range(2)])
-    found = [
+    observed = [
         Observed("cluster_sync_1", "node", 0, "running", client_address="127.0.0.1:5900"),
         Observed("cluster_sync_2", "node", 1, "exited"),
         Observed("client_1", "client", 0, "running"),
     ]
-    assert dict(client_addresses(made, found, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
+    assert dict(client_addresses(made, observed, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
 
 
 def test_a_node_whose_port_the_engine_chooses_is_left_out_while_it_is_stopped(tmp_path):
     made = project(tmp_path, node(tmp_path, 0, ports=(Port(5000, 0),)), node(tmp_path, 1))
-    found = [Observed(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
-    assert dict(client_addresses(made, found, None, is_open=True)) == {}
+    observed = [Observed(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
+    assert dict(client_addresses(made, observed, None, is_open=True)) == {}
 
 
 def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):

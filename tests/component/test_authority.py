@@ -50,11 +50,11 @@ def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority):
     from cryptography.hazmat.primitives import hashes, serialization
 
     one = authority.node(1)
-    found = shake_hands(server_context(authority.node(0)), client_context(one.ca, one))[0]
+    peer = shake_hands(server_context(authority.node(0)), client_context(one.ca, one))[0]
     key = x509.load_pem_x509_certificate(Path(one.cert).read_bytes()).public_key()
     digest = hashes.Hash(hashes.SHA256())
     digest.update(key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo))
-    assert found.key == digest.finalize()
+    assert peer.key == digest.finalize()
 
 
 def test_without_a_certificate_of_this_authority_nobody_gets_in(authority, tmp_path):

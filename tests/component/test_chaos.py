@@ -6,28 +6,18 @@ import json
 import os
 import signal
 import threading
-import time
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
+from tests.waiting import until
 from votesync_cli.chaos.judge import how_far
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.commands.chaos import refuse_half
 from votesync_cli.errors import CommandFailed, Interrupted
-from votesync_cli.project.compose_file import ComposeProject, load, render
-from votesync_cli.project.sources import find
-from votesync_cli.project.spec import ClusterSpec
-
-
-@pytest.fixture
-def project(tmp_path: Path) -> ComposeProject:
-    file = tmp_path / "compose.yml"
-    file.write_text(render(ClusterSpec(cluster="c", nodes=5, faults=True, image="i", uid=1, gid=1)))
-    return load(find(file, {}), "c")
+from votesync_cli.project.compose_file import ComposeProject
 
 
 def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.0) -> PlannedFault:
@@ -40,7 +30,7 @@ def run(project: ComposeProject, *steps: PlannedFault) -> tuple[ChaosRun, Memory
 
 
 def all_run(engine: MemoryEngine) -> bool:
-    return {found.state for found in engine.services.values()} == {"running"}
+    return {service.state for service in engine.services.values()} == {"running"}
 
 
 @pytest.mark.parametrize(
@@ -104,11 +94,9 @@ def test_an_interrupted_run_heals_its_faults(project: ComposeProject) -> None:
 def test_a_terminated_run_heals_its_faults(project: ComposeProject, number: signal.Signals) -> None:
     chaos, engine = run(project, step(1, "pause", "minority", 0.0, 60.0))
     inherited = signal.signal(number, signal.SIG_DFL)  # under `nohup` it would be ignored, by chaos too
-    until = time.monotonic() + 60.0
 
     def end() -> None:
-        while len(engine.calls) < 2 and time.monotonic() < until:
-            time.sleep(0.01)
+        until(lambda: len(engine.calls) >= 2, "both are paused")
         os.kill(os.getpid(), number)
 
     ending = threading.Thread(target=end)
@@ -124,8 +112,8 @@ def test_a_terminated_run_heals_its_faults(project: ComposeProject, number: sign
 
 
 def test_nodes_that_do_not_converge_are_reported_with_their_progress() -> None:
-    said = how_far({"cluster_sync_1": {"decided": 7, "written": 99, "queue": -6}, "cluster_sync_2": None})
-    assert said == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
+    text = how_far({"cluster_sync_1": {"decided": 7, "written": 99, "queue": -6}, "cluster_sync_2": None})
+    assert text == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
 
 
 def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues(project: ComposeProject) -> None:

@@ -4,88 +4,53 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests import cli
-from tests.waiting import LIMIT
+from tests.cli import python, votesync
 from votesync_cli.app import VERBS
 from votesync_cli.engines.choice import alone
 from votesync_cli.flags import seconds
 from votesync_cli.project.services import ComposeProject
 
-ROOT = Path(__file__).resolve().parents[2]
+MAIN = ("-m", "votesync_cli")
 
 
-def votesync(directory, *words, code=0, stdin=b"", **more):
-    if not stdin and "PYTHONPATH" not in more:
-        said = cli.votesync(directory, *words, code=code, **more)
-        return subprocess.CompletedProcess(words, said.returncode, said.stdout.encode(), said.stderr.encode())
-    environment = {key: value for key, value in os.environ.items() if not key.startswith("COMPOSE_") and key != "NO_COLOR"}
-    done = subprocess.run(
-        [sys.executable, "-m", "votesync_cli", *words],
-        cwd=directory,
-        input=stdin,
-        env={**environment, "PYTHONPATH": str(ROOT), **more},
-        capture_output=True,
-        timeout=LIMIT,
-        check=False,
-    )
-    assert b"Traceback" not in done.stderr + done.stdout, done.stderr.decode()
-    assert code is None or done.returncode == code, (done.returncode, done.stderr.decode())
-    return done
-
-
-def test_help_imports_nothing_heavy(tmp_path):
-    program = "import sys; from votesync_cli.app import app; app(['--help'], standalone_mode=False); print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        check=True,
-    )
-    *shown, loaded = done.stdout.decode().splitlines()
-    assert not {"rich", "yaml", "jinja2", "docker", "asyncio"} & set(loaded.split())
-    assert all(any(line.strip().startswith(verb) for line in shown) for verb in VERBS)
-
-
-def test_no_command_imports_pydantic(tmp_path):
-    """It would take longer than many commands do."""
-    program = "import sys; from votesync_cli.app import app; app(['ps', '--help'], standalone_mode=False); print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        check=True,
-    )
-    assert b"List the project's services" in done.stdout
-    assert b"pydantic" not in done.stdout
+@pytest.mark.parametrize(
+    ("words", "shown", "heavy"),
+    [
+        ([], VERBS, {"rich", "yaml", "jinja2", "docker", "asyncio"}),
+        (["up"], ["Create and start"], {"pydantic", "docker", "urllib3"}),
+    ],
+)
+def test_help_imports_nothing_heavy(words, shown, heavy):
+    program = "import sys; from votesync_cli.app import app; app(standalone_mode=False); print(*sys.modules)"
+    *lines, loaded = python("-c", program, *words, "--help").stdout.splitlines()
+    assert heavy.isdisjoint(loaded.split())
+    assert all(any(line.strip().startswith(start) for line in lines) for start in shown)
 
 
 def test_help_shows_arguments_as_they_are_typed(tmp_path):
-    assert votesync(tmp_path, "send", "--help").stdout.startswith(b"Usage: votesync send [OPTIONS] [LINE]...\n")
+    assert votesync(tmp_path, "send", "--help").stdout.startswith("Usage: votesync send [OPTIONS] [LINE]...\n")
 
 
 def test_a_mistyped_command_gets_a_suggestion(tmp_path):
-    assert b"Did you mean 'votesync status'?" in votesync(tmp_path, "statsu", code=2).stderr
-    assert b"Did you mean '--nodes 5'?" in votesync(tmp_path, "up", "--node", "5", code=2).stderr
+    assert "Did you mean 'votesync status'?" in votesync(tmp_path, "statsu", code=2).stderr
+    assert "Did you mean '--nodes 5'?" in votesync(tmp_path, "up", "--node", "5", code=2).stderr
     unquoted = votesync(tmp_path, "up", "--node", "python", "my_node.py", "--nodes", "3", code=2).stderr
-    assert b'in quotes: --node "python my_node.py"' in unquoted
+    assert 'in quotes: --node "python my_node.py"' in unquoted
     votesync(tmp_path, "--engine", "local", "up", "--node", "python my_node.py", "-N", "3", "--dry-run")
 
 
 def test_a_mistyped_role_gets_a_suggestion(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1")
-    assert b"Did you mean leader?" in votesync(tmp_path, "--engine", "local", "kill", "laeder", code=2).stderr
+    assert "Did you mean leader?" in votesync(tmp_path, "--engine", "local", "kill", "laeder", code=2).stderr
 
 
 def test_ctrl_c_during_startup_is_quiet(tmp_path):
     (tmp_path / "typer.py").write_text("raise KeyboardInterrupt\n")
-    assert votesync(tmp_path, "ps", code=130, PYTHONPATH=f"{tmp_path}:{ROOT}").stderr == b""
+    assert python(*MAIN, "ps", code=130, cwd=tmp_path).stderr == ""
 
 
 @pytest.mark.parametrize(
@@ -111,13 +76,13 @@ def test_ctrl_c_during_startup_is_quiet(tmp_path):
 )
 def test_usage_errors_exit_with_2_and_a_reason(tmp_path, words):
     done = votesync(tmp_path, *words, code=2)
-    assert done.stdout == b""
-    assert len(done.stderr.decode().strip()) > 20
+    assert done.stdout == ""
+    assert len(done.stderr.strip()) > 20
     assert list(tmp_path.iterdir()) == []
 
 
 def test_an_error_has_a_problem_and_a_solution(tmp_path):
-    lines = votesync(tmp_path, "status", code=2).stderr.decode().splitlines()
+    lines = votesync(tmp_path, "status", code=2).stderr.splitlines()
     assert len(lines) == 2
     assert lines[0].startswith("votesync: There is no ")
     assert "votesync up" in lines[1]
@@ -125,7 +90,7 @@ def test_an_error_has_a_problem_and_a_solution(tmp_path):
 
 def test_generate_writes_what_plain_compose_needs_and_suggests_the_next_command(tmp_path):
     done = votesync(tmp_path, "generate", "--nodes", "3")
-    assert b"Next: votesync up" in done.stdout
+    assert "Next: votesync up" in done.stdout
     made = {path.relative_to(tmp_path).as_posix() for path in tmp_path.rglob("*") if path.is_dir()}
     assert {"shared_data", ".votesync/data/cluster_sync_3", ".votesync/image/node_runtime"} <= made
     assert (tmp_path / ".votesync" / "image" / "Dockerfile").is_file()
@@ -150,7 +115,7 @@ def test_generate_never_overwrites_a_foreign_file(tmp_path, edit):
         file.write_bytes(file.read_bytes() + edit)
     before = file.read_bytes()
     refused = votesync(tmp_path, "generate", "--nodes", "7", code=2)
-    assert b"--force" in refused.stderr
+    assert "--force" in refused.stderr
     assert file.read_bytes() == before
     votesync(tmp_path, "generate", "--nodes", "7", "--force")
     assert file.read_bytes() != before
@@ -180,15 +145,15 @@ def test_overrides_and_variables_decide_what_runs(tmp_path):
         "services:\n  client_1: {environment: {MESSAGES: '${HOW_MANY:-1}', MESAGES: 1}}\n"
     )
     (tmp_path / ".env").write_text("HOW_MANY=many\n")
-    refused = votesync(tmp_path, "up", "--dry-run", "--engine", "local", code=2).stderr.decode()
+    refused = votesync(tmp_path, "up", "--dry-run", "--engine", "local", code=2).stderr
     assert "compose.override.yml:2: client_1: MESSAGES cannot be 'many'" in refused
     (tmp_path / ".env").write_text("HOW_MANY=7\n")
-    assert b"compose.override.yml:2: client_1: the variable MESAGES" in votesync(tmp_path, "generate").stderr
+    assert "compose.override.yml:2: client_1: the variable MESAGES" in votesync(tmp_path, "generate").stderr
 
 
 def test_a_dry_run_changes_nothing(tmp_path):
     done = votesync(tmp_path, "up", "--engine", "local", "--nodes", "2", "--dry-run")
-    assert done.stdout.decode().splitlines()[1].split()[:2] == ["create", "cluster_sync_1"]
+    assert done.stdout.splitlines()[1].split()[:2] == ["create", "cluster_sync_1"]
     assert list(tmp_path.iterdir()) == []
     rows = [
         json.loads(line) for line in votesync(tmp_path, "--json", "up", "--engine", "local", "--dry-run").stdout.splitlines()
@@ -203,8 +168,8 @@ def test_up_asks_before_it_replaces_an_edited_file(tmp_path):
     file.write_text(file.read_text().replace('MESSAGES: "50"', 'MESSAGES: "9"'))
     before = file.read_bytes()
     refused = votesync(tmp_path, "up", "--engine", "local", "--nodes", "5", "--dry-run", code=2)
-    assert b"--nodes would replace" in refused.stderr
-    assert b"--force" in refused.stderr
+    assert "--nodes would replace" in refused.stderr
+    assert "--force" in refused.stderr
     votesync(tmp_path, "up", "--engine", "local", "--nodes", "3", "--dry-run")
     votesync(tmp_path, "up", "--engine", "local", "--dry-run")
     assert file.read_bytes() == before
@@ -214,16 +179,16 @@ def test_a_foreign_output_stops_up_before_anything_starts(tmp_path):
     (tmp_path / "shared_data").mkdir()
     (tmp_path / "shared_data" / "output.txt").write_text("my thesis\n")
     done = votesync(tmp_path, "up", "--engine", "local", "--nodes", "1", code=1)
-    assert b"output.txt was not written by this cluster" in done.stderr
-    assert b"--fresh" in done.stderr
+    assert "output.txt was not written by this cluster" in done.stderr
+    assert "--fresh" in done.stderr
     assert (tmp_path / "shared_data" / "output.txt").read_text() == "my thesis\n"
     assert not (tmp_path / ".votesync").exists()
 
 
 def test_text_may_begin_with_a_dash(tmp_path):
     done = votesync(tmp_path, "send", "- milk", "-> done", "--node", "-1", "---", code=2)
-    assert b"No such option" not in done.stderr
-    assert b"compose.yml" in done.stderr, "there is none"
+    assert "No such option" not in done.stderr
+    assert "compose.yml" in done.stderr, "there is none"
 
 
 def test_an_invalid_file_is_reported_with_its_line(tmp_path):
@@ -233,7 +198,7 @@ def test_an_invalid_file_is_reported_with_its_line(tmp_path):
     file.write_text(text)
     line = next(number for number, part in enumerate(text.splitlines(), 1) if "PORT: none" in part)
     done = votesync(tmp_path, "up", "--engine", "local", code=2)
-    assert f"compose.yml:{line}: cluster_sync_2: PORT cannot be 'none'.".encode() in done.stderr
+    assert f"compose.yml:{line}: cluster_sync_2: PORT cannot be 'none'." in done.stderr
 
 
 @pytest.mark.parametrize("text", [None, "services: [", "services: {web: {image: nginx}}"])
@@ -241,40 +206,30 @@ def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path, text):
     if text is not None:
         (tmp_path / "compose.yml").write_text(text)
     for _ in range(2):
-        assert b"nothing to remove" in votesync(tmp_path, "down", "--engine", "local").stdout
-    assert votesync(tmp_path, "ps", "--engine", "local", "--json").stdout == b""
+        assert "nothing to remove" in votesync(tmp_path, "down", "--engine", "local").stdout
+    assert votesync(tmp_path, "ps", "--engine", "local", "--json").stdout == ""
 
 
 def test_verify_reads_standard_input_too(tmp_path):
-    text = b"Container 2 \nMensagem: client 2 time: 368186 - message: 3\n" + b"#" * 56 + b"\n"
-    assert b"passes 4 of 11 rules" in votesync(tmp_path, "verify", "-", stdin=text).stdout
+    text = "Container 2 \nMensagem: client 2 time: 368186 - message: 3\n" + "#" * 56 + "\n"
+    assert "passes 4 of 11 rules" in python(*MAIN, "verify", "-", cwd=tmp_path, input=text).stdout
     votesync(tmp_path, "verify", "-", code=3)
-    assert b"which a pipe does not allow" in votesync(tmp_path, "verify", "-", "--self-test", code=2, stdin=text).stderr
-    assert b"There is no nowhere" in votesync(tmp_path, "verify", "-", "--votes", "nowhere", code=4, stdin=text).stderr
+    assert "which a pipe does not allow" in python(*MAIN, "verify", "-", "--self-test", code=2, cwd=tmp_path, input=text).stderr
+    assert "There is no nowhere" in python(*MAIN, "verify", "-", "--votes", "nowhere", code=4, cwd=tmp_path, input=text).stderr
 
 
 def test_a_closed_pipe_is_not_an_error(tmp_path):
-    command = f"'{sys.executable}' -m votesync_cli --engine local up --nodes 64 --dry-run | head -n 1"
-    done = subprocess.run(
-        ["bash", "-c", f"set -o pipefail; {command}"],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
-        capture_output=True,
-        timeout=LIMIT,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr.decode()
-    assert done.stderr == b""
+    source, sink = os.pipe()
+    os.close(source)
+    with open(sink, "wb") as closed:
+        assert python(*MAIN, "--engine", "local", "up", "--dry-run", cwd=tmp_path, stdout=closed).stderr == ""
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has a disk that is always full")
 @pytest.mark.parametrize("words", [["--engine", "local", "up", "--dry-run"], ["up", "--help"]])
 def test_a_full_disk_behind_stdout_is_reported_in_a_sentence(tmp_path, words):
     with open("/dev/full", "wb") as full:
-        command = [sys.executable, "-m", "votesync_cli", *words]
-        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-        done = subprocess.run(command, cwd=tmp_path, env=environment, stdout=full, stderr=subprocess.PIPE, check=False)
-    assert (done.returncode, done.stderr.count(b"\n")) == (4, 2), done.stderr.decode()
+        assert python(*MAIN, *words, code=4, cwd=tmp_path, stdout=full).stderr.count("\n") == 2
 
 
 def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path):
@@ -282,19 +237,11 @@ def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path):
         "import sys; sys.argv[1:] = ['ps']; import votesync_cli.commands.ps as m; m.read_or_bare = lambda common: 1 / 0;"
         "from votesync_cli.app import main; main()"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        cwd=tmp_path,
-        env={**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(tmp_path)},
-        capture_output=True,
-        check=False,
-    )
-    assert done.returncode == 1
-    assert b"Traceback" not in done.stderr
-    assert b"ZeroDivisionError" in done.stderr
+    done = python("-c", program, code=1, cwd=tmp_path, env={"TMPDIR": str(tmp_path)})
+    assert "ZeroDivisionError" in done.stderr
     (kept,) = tmp_path.glob("votesync-crash-*.txt")
     assert "Traceback" in kept.read_text()
-    assert kept.name.encode() in done.stderr
+    assert kept.name in done.stderr
 
 
 def test_doctor_shows_what_is_installed(tmp_path):
@@ -314,10 +261,10 @@ def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path):
 
 def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path):
     done = votesync(tmp_path, "up", "--dry-run", DOCKER_HOST=f"unix://{tmp_path}/no.sock")
-    assert b"Using the local engine" in done.stderr
-    assert b"on the local engine" in done.stdout
+    assert "Using the local engine" in done.stderr
+    assert "on the local engine" in done.stdout
     refused = votesync(tmp_path, "up", "--engine", "docker", "--dry-run", code=4, DOCKER_HOST=f"unix://{tmp_path}/no.sock")
-    assert len(refused.stderr.decode().strip().splitlines()) == 2
+    assert len(refused.stderr.strip().splitlines()) == 2
 
 
 @pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose 1.29 is not installed")
@@ -336,13 +283,13 @@ def test_force_replaces_an_unreadable_file(tmp_path):
     file.write_text(file.read_text() + "x: [\n")
     votesync(tmp_path, "up", "--engine", "local", "--nodes", "2", "--dry-run", code=2)
     done = votesync(tmp_path, "up", "--engine", "local", "--nodes", "2", "--dry-run", "--force")
-    assert b"4 changes" in done.stdout
+    assert "4 changes" in done.stdout
 
 
 def test_force_replaces_a_binary_file_and_keeps_a_copy(tmp_path):
     file, junk = tmp_path / "compose.yml", b"\xff\xfe\0junk"
     file.write_bytes(junk)
-    assert b"--force" in votesync(tmp_path, "generate", code=2).stderr
+    assert "--force" in votesync(tmp_path, "generate", code=2).stderr
     votesync(tmp_path, "generate", "--force")
     assert file.read_bytes().startswith(b"# Written by votesync")
     assert (tmp_path / "compose.yml.old").read_bytes() == junk
@@ -352,13 +299,13 @@ def test_up_reports_ignored_keys_of_an_edited_file(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1")
     file = tmp_path / "compose.yml"
     file.write_text(file.read_text() + "networks: {other: {}}\n")
-    assert b"votesync ignores `networks`." in votesync(tmp_path, "up", "--engine", "local", "--dry-run").stderr
+    assert "votesync ignores `networks`." in votesync(tmp_path, "up", "--engine", "local", "--dry-run").stderr
 
 
 def test_a_concurrent_up_of_a_project_fails_immediately_and_names_the_other(tmp_path):
     with alone(ComposeProject("twice", tmp_path, tmp_path / "compose.yml", ())):
         done = votesync(tmp_path, "-p", "twice", "up", "--nodes", "1", "--engine", "local", code=4)
-    assert f"starting or removing project twice (process {os.getpid()})" in done.stderr.decode()
+    assert f"starting or removing project twice (process {os.getpid()})" in done.stderr
     assert not list((tmp_path / ".votesync").glob("up-*")), "the lock leaves nothing behind"
 
 
@@ -366,8 +313,14 @@ def test_a_compose_file_that_notepad_saved_unchanged_is_still_ours(tmp_path):
     votesync(tmp_path, "generate")
     file = tmp_path / "compose.yml"
     file.write_text(file.read_text("utf-8"), "utf-8-sig", newline="\r\n")
-    assert b"Rewrote" in votesync(tmp_path, "generate", "--nodes", "3").stderr
+    assert "Rewrote" in votesync(tmp_path, "generate", "--nodes", "3").stderr
 
 
 def test_a_timeout_may_have_a_unit():
     assert [seconds(text) for text in ("90", "1m30s", "500ms", "0s", "1e2")] == [90, 90, 0.5, 0, 100]
+
+
+def test_without_the_docker_sdk_the_local_engine_is_used(tmp_path):
+    (tmp_path / "docker.py").write_text("raise ImportError(name='docker')")
+    done = python(*MAIN, "up", "--dry-run", cwd=tmp_path)
+    assert "local engine, since docker is not available: The Python package docker is not installed." in done.stderr

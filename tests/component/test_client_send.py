@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import subprocess
@@ -11,6 +12,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,12 +21,13 @@ from node_runtime.client.send import Order, send_lines
 from tests.component.gateway_node import OneNode
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_client import texts
+from tests.projects import generated
 from tests.waiting import LIMIT, run
-from votesync_cli.commands.send import Batch, _from_anywhere, receipts
+from votesync_cli.actions.sending import LineBatch, over_the_network, run_client
+from votesync_cli.commands.send import receipts, send_batches
 from votesync_cli.engines.base import Finished
-from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject, parse, render
-from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.project.compose_file import ComposeProject
 
 
 async def stream(*lines: str) -> AsyncIterator[str]:
@@ -125,7 +128,9 @@ def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_fo
             fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
             access.write_text(json.dumps(fields))
             batches = iter([b"no\x00\n", ODD.encode()])
-            sent = partial(_from_anywhere, access, batches, None, "job", None, None, failover=True, timeout=LIMIT)
+            sent = partial(
+                send_batches, over_the_network(access, None, failover=True), batches, "job", None, None, timeout=LIMIT
+            )
             answers = await asyncio.to_thread(lambda: list(sent()))
             assert [answer.page[-1] for answer in answers] == [
                 "1 of 1 line was not acknowledged.",
@@ -164,9 +169,21 @@ class FullDisk(MemoryEngine):
 
 
 def test_send_reports_a_history_that_cannot_be_written(tmp_path: Path) -> None:
-    project = parse(render(ClusterSpec(cluster="demo", nodes=1)), tmp_path / "compose.yml", "demo", {})
-    batch = Batch(FullDisk(tmp_path), project, b"hello\n", "send-1", 5.0, 1, 500)
+    project = generated(tmp_path, nodes=1)
     with pytest.raises(EnvironmentFault) as caught:
-        batch.send(project.nodes)
+        run_client(FullDisk(tmp_path), project, project.nodes, LineBatch(b"hello\n", "send-1", 1, 500, 5.0))
     assert caught.value.message == f"Cannot write {tmp_path}/history/send-1.jsonl: File too large."
     assert "Free some disk space" in caught.value.hint
+
+
+@pytest.mark.parametrize(("before_dying", "numbers"), [(b'{"ok":true,"seq":7}\n{"ok', [7, 8]), (b"", None)])
+def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, before_dying, numbers):
+    def run_on(project, name, command, stdin, timeout):
+        if name == "cluster_sync_1":
+            return Finished(137, before_dying)
+        assert "--first=7" in command
+        return Finished(0, b'{"ok":true,"seq":7}\n{"ok":true,"seq":8}\n')
+
+    with contextlib.nullcontext() if numbers else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
+        replies = run_client(SimpleNamespace(run=run_on), project, project.nodes, LineBatch(b"a\nb\n", "job", None, 1, 5.0))
+        assert [reply["seq"] for reply in replies] == numbers

@@ -1,5 +1,6 @@
 """Completion in real shells: the script that `votesync completion` prints, a TAB key, and the result."""
 
+import contextlib
 import os
 import pty
 import select
@@ -8,14 +9,12 @@ import stat
 import subprocess
 import sys
 import time
-from pathlib import Path
 
 import pytest
 
-from tests.cli import votesync
+from tests.cli import ROOT, python, votesync
 from tests.waiting import LIMIT
 
-ROOT = Path(__file__).resolve().parents[2]
 ROLES = {"leader", "follower", "writer", "minority", "majority", "all"}
 COMPOSE = """\
 name: lab
@@ -60,10 +59,7 @@ def offered(place, line):
 
 
 def needs(shell):
-    found = shutil.which(shell)
-    if found is None:
-        pytest.skip(f"{shell} is not installed")
-    return found
+    return shutil.which(shell) or pytest.skip(f"{shell} is not installed")
 
 
 class Typist:
@@ -87,42 +83,34 @@ class Typist:
                 self._seen += os.read(self.main, 65536)
         return self._seen.decode()
 
-    def end(self):
+    def close(self):
         self._process.kill()
         self._process.wait()
         os.close(self.main)
 
 
 def script(place, shell):
-    command = ["votesync", "completion", shell]
-    done = subprocess.run(command, cwd=place, env=environment(place), capture_output=True, text=True, check=True)
     path = place / f"completion.{shell}"
-    path.write_text(done.stdout, "utf-8")
+    path.write_text(votesync(place, "completion", shell).stdout, "utf-8")
     return path
 
 
 def test_bash_completes_a_verb_an_option_and_a_node(place):
     source = script(place, "bash")
-    typist = Typist([needs("bash"), "--norc", "--noprofile", "-i"], place)
-    try:
+    with contextlib.closing(Typist([needs("bash"), "--norc", "--noprofile", "-i"], place)) as typist:
         typist.type(f". '{source}'; bind 'set enable-bracketed-paste off'; echo rea''dy\n", "ready")
         typist.type("votesync ve\t", "votesync verify ")
         typist.type("--self\t", "--self-test ")
         typist.type("\x15votesync kill cluster_sync_2 \x15votesync pause lea\t", "votesync pause leader ")
-    finally:
-        typist.end()
 
 
 def test_zsh_completes_a_verb(place):
     source = script(place, "zsh")
-    typist = Typist([needs("zsh"), "-f", "-i"], place)
-    try:
+    with contextlib.closing(Typist([needs("zsh"), "-f", "-i"], place)) as typist:
         typist.type("unsetopt zle_bracketed_paste; autoload -Uz compinit && compinit -u -D; echo com''pinit\n", "compinit\r\n")
         typist.type(f". '{source}'; echo rea''dy\n", "ready\r\n")
         typist.type("votesync ve\t", "rify")
         typist.type("--self\t", "-test")
-    finally:
-        typist.end()
 
 
 def test_fish_completes_verbs_options_and_nodes(place):
@@ -168,15 +156,12 @@ def test_the_offered_completions(place, line, expected):
 def test_completion_imports_no_command(place):
     """Otherwise, TAB would wait for the import of Docker's SDK and rich."""
     env = {**environment(place), "COMP_WORDS": "votesync ", "COMP_CWORD": "1", "_VOTESYNC_COMPLETE": "complete_bash"}
-    command = [sys.executable, "-X", "importtime", "-m", "votesync_cli"]
-    done = subprocess.run(command, env={**env, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False)
+    done = python("-X", "importtime", "-m", "votesync_cli", env=env)
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "verify" in done.stdout.split()
     assert not {name for name in imported if name.startswith(("votesync_cli.commands", "docker", "rich", "yaml"))}
 
 
 def test_an_unknown_shell_is_rejected(place):
-    command = ["votesync", "completion", "tcsh"]
-    done = subprocess.run(command, cwd=place, env=environment(place), capture_output=True, text=True, check=False)
-    assert done.returncode == 2
+    done = votesync(place, "completion", "tcsh", code=2)
     assert "'tcsh' is not one of 'bash', 'zsh', 'fish'" in done.stderr

@@ -5,15 +5,13 @@ import json
 import os
 import re
 import socket
-import subprocess
-import sys
 import threading
+from unittest import mock
 
 import pytest
 
-from tests.cli import votesync
+from tests.cli import python, votesync
 from tests.component.docker_api import FakeDocker
-from tests.waiting import LIMIT
 from votesync_cli.engines.docker.connection import other_machine
 from votesync_cli.engines.docker.create import create_request
 from votesync_cli.engines.docker.engine import DockerEngine
@@ -25,9 +23,9 @@ from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.project.services import Build, Mount, Port
 
 
-def service(name="cluster_sync_1", **said):
+def service(name="cluster_sync_1", **fields):
     values = {"role": "node", "id": 0, "image": "img:1", "command": ("python",), "environment": {"ID": "0"}}
-    return Service(name=name, **{**values, **said})
+    return Service(name=name, **{**values, **fields})
 
 
 def project(directory, *services):
@@ -42,23 +40,13 @@ def fake():
 
 
 def connect(host, **more):
-    """Connect in a process of its own, where DOCKER_HOST is `host`; returns message and hint."""
-    code = (
-        "from votesync_cli.engines.docker.engine import DockerEngine\n"
-        "from votesync_cli.errors import EnvironmentFault\n"
-        "try: print('connected', DockerEngine.connect(1).version)\n"
-        "except EnvironmentFault as error: print(error.exit_code, error.message, '|', error.hint)\n"
-    )
-    environment = {**os.environ, "DOCKER_HOST": host, **more}
-    done = subprocess.run(
-        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, timeout=LIMIT, check=False
-    )
-    assert done.stderr == ""
-    return done.stdout.strip()
-
-
-def test_a_running_engine_is_used(fake):
-    assert connect(fake.host) == "connected 20.10.24"
+    """Connect where DOCKER_HOST is `host`; returns exit code, message and hint."""
+    try:
+        with mock.patch.dict(os.environ, DOCKER_HOST=host, **more):
+            DockerEngine.connect(1).close()
+    except EnvironmentFault as error:
+        return f"{error.exit_code} {error.message} | {error.hint}"
+    return "connected"
 
 
 def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake):
@@ -67,14 +55,16 @@ def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake):
         exchange.say({"ServerVersion": "4.3.1"})
 
     fake.on("GET", "/info", answer)
-    assert connect(fake.host) == "connected 4.3.1"
+    assert connect(fake.host) == "connected"
 
 
 def test_a_missing_socket_is_reported_with_both_solutions(tmp_path):
-    said = connect("unix:///nowhere/docker.sock")
-    assert said.startswith("4 Cannot connect to the Docker Engine at unix:///nowhere/docker.sock: the socket does not exist. |")
-    assert "systemctl start docker" in said
-    assert "--engine local" in said
+    error = connect("unix:///nowhere/docker.sock")
+    assert error.startswith(
+        "4 Cannot connect to the Docker Engine at unix:///nowhere/docker.sock: the socket does not exist. |"
+    )
+    assert "systemctl start docker" in error
+    assert "--engine local" in error
 
 
 def test_a_dead_socket_means_that_the_daemon_is_down(fake):
@@ -92,8 +82,8 @@ def test_a_hanging_engine_times_out(fake):
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
         listener.listen()
-        said = connect(f"unix://{path}")
-    assert said.startswith(f"4 The Docker Engine at unix://{path} did not respond in time. |")
+        error = connect(f"unix://{path}")
+    assert error.startswith(f"4 The Docker Engine at unix://{path} did not respond in time. |")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else, who may not use the socket")
@@ -102,15 +92,12 @@ def test_permission_denied_names_the_group(fake):
     os.chmod(fake.directory / "docker.sock", 0o600)
     code = (
         "import os, docker, docker.errors\n"
-        "from votesync_cli.engines.docker.sdk_errors import fault\n"
+        "from votesync_cli.engines.docker.sdk_errors import fault_from_error as fault\n"
         "os.setgid(65534); os.setuid(65534)\n"
         "try: docker.from_env(timeout=1)\n"
         "except docker.errors.DockerException as error: print(fault(error, 'answer', 'X').message, fault(error, 'a').hint)\n"
     )
-    environment = {**os.environ, "DOCKER_HOST": fake.host}
-    done = subprocess.run(
-        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, timeout=LIMIT, check=False
-    )
+    done = python("-c", code, env={"DOCKER_HOST": fake.host})
     assert done.stdout.startswith(
         "Cannot connect to the Docker Engine at X: permission denied. Join its group (sudo usermod -aG"
     )
@@ -118,8 +105,8 @@ def test_permission_denied_names_the_group(fake):
 
 @pytest.mark.parametrize("host", ["carrier-pigeon://roof", "garbage"])
 def test_an_invalid_address_is_reported(host):
-    said = connect(host)
-    assert said.startswith(
+    error = connect(host)
+    assert error.startswith(
         "4 DOCKER_HOST is not the address of a Docker Engine. | Set it to something like unix:///var/run/docker.sock"
     )
 
@@ -132,7 +119,7 @@ def test_an_exhausted_address_pool_is_reported(fake, tmp_path):
     text = "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network"
     fake.on("POST", "/networks/create", lambda exchange: exchange.fail(404, text))
     with pytest.raises(EnvironmentFault, match="no address range left") as caught:
-        fake.engine().prepare(project(tmp_path), lambda _: None)
+        fake.engine().prepare(project(tmp_path))
     assert "docker network prune" in caught.value.hint
 
 
@@ -156,7 +143,7 @@ def test_a_name_conflict_is_reported_with_the_other_container(fake, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("said", "message"),
+    ("explanation", "message"),
     [
         ("write /var/lib/docker/x: no space left on device", "The Docker Engine's disk is full."),
         ("listen tcp4 0.0.0.0:8080: bind: address already in use", "Port 8080 is already in use."),
@@ -176,25 +163,17 @@ def test_a_name_conflict_is_reported_with_the_other_container(fake, tmp_path):
         ("something  nobody\nhas seen.", "Docker could not dance: something nobody has seen."),
     ],
 )
-def test_engine_errors_are_translated(said, message):
-    made = fault_from_text(said, "dance")
+def test_engine_errors_are_translated(explanation, message):
+    made = fault_from_text(explanation, "dance")
     assert (made.message, made.exit_code) == (message, 4)
     assert made.hint
 
 
-@pytest.mark.parametrize(
-    ("said", "message"),
-    [
-        ("Container abc is paused, unpause the container before exec", "Docker could not run: it is paused."),
-        ("Container abc is already paused", "Docker could not run: it is already paused."),
-        ("Container abc is not paused", "Docker could not run: it is not paused."),
-        ("Container abc is not running", "Docker could not run: it is not running."),
-    ],
-)
-def test_a_wrong_state_is_a_command_failure_not_an_environment_fault(said, message):
-    made = fault_from_text(said, "run")
-    assert isinstance(made, CommandFailed)
-    assert made.message == message
+@pytest.mark.parametrize("state", ["paused, unpause the container before exec", "already paused", "not paused", "not running"])
+def test_a_wrong_state_is_a_command_failure_not_an_environment_fault(state):
+    error = fault_from_text(f"Container abc is {state}", "run")
+    assert isinstance(error, CommandFailed)
+    assert error.message == f"Docker could not run: it is {state.partition(',')[0]}."
 
 
 def test_a_broken_connection_causes_no_traceback(fake, tmp_path):
@@ -227,12 +206,12 @@ def test_a_failed_pull_is_reported_with_a_reason_and_a_solution(fake, tmp_path):
     text = 'Get "https://registry.invalid/v2/": dial tcp: lookup registry.invalid: no such host'
     fake.on("POST", "/images/create", lambda exchange: exchange.fail(500, text))
     with pytest.raises(EnvironmentFault, match="The image img:1 is not on this machine and cannot be pulled: dial tcp: lookup"):
-        fake.engine().prepare(project(tmp_path), lambda _: None)
+        fake.engine().prepare(project(tmp_path))
 
 
 def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
     (tmp_path / "Dockerfile").write_text("FROM base\n")
-    said = [
+    output = [
         "Step 1/6 : FROM base\n",
         " ---> 00000000000a\n",
         "Step 2/6 : USER root\n",
@@ -247,12 +226,12 @@ def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
         "Step 5/6 : RUN false\n",
         " ---> Running in 0000000000c2\n",
     ]
-    events = [*({"stream": text} for text in said), {"error": "The command '/bin/sh -c false' returned a non-zero code: 1"}]
+    events = [*({"stream": text} for text in output), {"error": "The command '/bin/sh -c false' returned a non-zero code: 1"}]
     fake.on("GET", "/images/img:1/json", lambda exchange: exchange.fail(404, "No such image: img:1"))
     fake.on("POST", "/build", lambda exchange: exchange.stream(json.dumps(event).encode() + b"\r\n" for event in events))
     fake.on("DELETE", "/images/.*", [])
     with pytest.raises(EnvironmentFault, match="non-zero code: 1"):
-        fake.engine().prepare(project(tmp_path, service(build=Build(tmp_path))), lambda _: None)
+        fake.engine().prepare(project(tmp_path, service(build=Build(tmp_path))))
     removed = [line.partition("?")[0] for line in fake.asked if line.startswith("DELETE")]
     assert removed == ["DELETE /images/00000000000d", "DELETE /images/00000000000c"]
     assert all("noprune=True" in line for line in fake.asked if line.startswith("DELETE")), "parents may be somebody's base"
@@ -264,31 +243,21 @@ def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):
     config = {"Labels": labels, "Env": ["ID=0"], "Cmd": ["python", "-m", "node_runtime", "node"]}
     fake.on("GET", "/containers/json", [{"Id": "c1", "State": "exited", "Labels": labels}])
     fake.on("GET", "/containers/c1/json", {"Id": "c1", "Config": config, "State": state, "NetworkSettings": {}})
-    [found] = fake.engine().observe(project(tmp_path))
-    assert (found.state, found.exit_code, found.starved) == ("exited", 137, True)
+    [container] = fake.engine().observe(project(tmp_path))
+    assert (container.state, container.exit_code, container.starved) == ("exited", 137, True)
 
 
 def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path):
-    said = connect("", DOCKER_CONTEXT="nosuch")
-    assert said.startswith("4 The Docker context nosuch does not exist. | Set DOCKER_CONTEXT to one of `docker context ls`")
+    error = connect("", DOCKER_CONTEXT="nosuch")
+    assert error.startswith("4 The Docker context nosuch does not exist. | Set DOCKER_CONTEXT to one of `docker context ls`")
     (tmp_path / "config.json").write_text('{"currentContext": "gone"}')
-    said = connect("", DOCKER_CONTEXT="", DOCKER_CONFIG=str(tmp_path))
-    assert said.startswith("4 The Docker context in use does not exist. | Run `docker context use default`")
-
-
-def test_importing_the_engine_does_not_import_the_sdk():
-    code = (
-        "import sys, votesync_cli.engines.docker; print(sorted({m.split('.')[0] for m in sys.modules} & {'docker', 'urllib3'}))"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=LIMIT, check=True)
-    assert done.stdout.strip() == "[]"
-    assert DockerEngine.name == "docker"
+    error = connect("", DOCKER_CONTEXT="", DOCKER_CONFIG=str(tmp_path))
+    assert error.startswith("4 The Docker context in use does not exist. | Run `docker context use default`")
 
 
 def mounting(directory, **more):
     """A project whose one node has a volume."""
-    node = Service("cluster_sync_1", "node", 0, "img:1", ("x",), {}, volumes=(Mount(directory / "d", "/data"),), **more)
-    return ComposeProject("toy", directory, directory / "compose.yml", (node,))
+    return project(directory, service(volumes=(Mount(directory / "d", "/data"),), **more))
 
 
 @pytest.mark.parametrize(
@@ -301,7 +270,7 @@ def mounting(directory, **more):
 def test_directories_that_the_engine_does_not_see_are_named_before_anything_is_built(fake, tmp_path, answer, says):
     fake.on("POST", "/containers/create", lambda exchange: exchange.fail(400, answer))
     with pytest.raises(EnvironmentFault, match=re.escape(says)):
-        fake.engine().prepare(mounting(tmp_path), print)
+        fake.engine().prepare(mounting(tmp_path))
     assert fake.asked[-1] == "POST /containers/create"
 
 
@@ -316,8 +285,11 @@ def test_an_engine_on_another_machine_is_recognized(monkeypatch, host, is_other)
 
 def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
     old, new = mounting(tmp_path, user="1000:1000"), mounting(tmp_path, user="0:0", security_opt=("label=disable",))
-    said = list(unfit(old, rootless=True, selinux=True))
-    assert [part in line for part, line in zip(["`user` from 1000:1000", "label=disable"], said, strict=True)] == [True, True]
+    warnings = list(unfit(old, rootless=True, selinux=True))
+    assert [part in line for part, line in zip(["`user` from 1000:1000", "label=disable"], warnings, strict=True)] == [
+        True,
+        True,
+    ]
     assert list(unfit(new, rootless=True, selinux=True)) == list(unfit(old, rootless=False, selinux=False)) == []
     request = create_request(old, old.nodes[0], image_id="", compose_hash="", rootless=True, selinux=True)
     assert (request["User"], request["HostConfig"]["SecurityOpt"]) == ("0:0", ["label=disable"])

@@ -3,6 +3,7 @@
 import queue
 import re
 import threading
+from datetime import datetime
 
 import pytest
 from hypothesis import given
@@ -11,13 +12,13 @@ from hypothesis import strategies as st
 from tests.component.docker_api import FakeDocker, frame, stamp
 from tests.waiting import LIMIT
 from votesync_cli.engines.docker import labels
-from votesync_cli.engines.docker.logs import Bookmark, nanoseconds, unframed, whole_lines
+from votesync_cli.engines.docker.logs import Bookmark, unframed, whole_lines
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.compose_file import ComposeProject, Service
 
 
 def texts(frames, bookmark=None):
-    made = (bookmark or Bookmark()).unread(whole_lines(text.encode() for text in frames))
+    made = (bookmark or Bookmark()).unread(whole_lines("a", map(str.encode, frames)))
     return [line.line for line in made]
 
 
@@ -45,7 +46,7 @@ def test_lines_of_the_same_second_are_told_apart_by_what_they_say(lines, place):
 
 
 def test_invalid_utf8_does_not_stop_the_log():
-    assert [line.line for line in whole_lines([stamp(1).encode() + b" a\xff\xfe\n"])] == ["a\ufffd\ufffd"]
+    assert [line.line for line in whole_lines("a", [stamp(1).encode() + b" a\xff\xfe\n"])] == ["a\ufffd\ufffd"]
 
 
 @given(
@@ -58,7 +59,7 @@ def test_lines_survive_any_splitting(lines):
     for number, (text, size) in enumerate(lines):
         data, prefix = text.encode() + b"\n", f"{stamp(number)} ".encode()
         frames += [prefix + data[start : start + size] for start in range(0, len(data), size)]
-    assert [line.line for line in whole_lines(frames)] == [text for text, _ in lines]
+    assert [line.line for line in whole_lines("a", frames)] == [text for text, _ in lines]
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.integers(1, 50))
@@ -73,10 +74,9 @@ def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
     assert b"".join(unframed([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
 
 
-def test_engine_times_are_parsed_with_nanoseconds_in_every_zone():
-    assert nanoseconds("1970-01-01T00:00:01.000000005Z") == 1_000_000_005
-    assert nanoseconds("1970-01-01T01:00:01.5+01:00") == 1_500_000_000
-    assert nanoseconds("1970-01-01T00:00:02Z") == 2_000_000_000
+def test_engine_times_are_read_with_any_precision_in_every_zone():
+    frames = [f"1970-01-01T{time} x\n".encode() for time in ("00:00:01.000005001Z", "01:00:01.5+01:00", "00:00:02Z")]
+    assert [line.ts for line in whole_lines("a", frames)] == [1.000005, 1.5, 2.0]
 
 
 class Container:
@@ -108,7 +108,7 @@ class Container:
         last = re.search(r"tail=(\d+)", exchange.path)
         feed = queue.Queue()
         for text in self.written[-int(last[1]) :] if last else self.written:
-            if nanoseconds(text.partition(" ")[0]) >= since * 1e9:
+            if datetime.fromisoformat(text.partition(" ")[0]).timestamp() >= since:
                 feed.put(text)
         if "follow=1" in exchange.path:
             self.opened.put(feed)
@@ -158,8 +158,12 @@ def scene(tmp_path):
         yield Scene(fake, tmp_path, "cluster_sync_1")
 
 
-def test_the_raw_log_is_read_completely_and_errors_are_reported(scene):
-    [container] = scene.containers
+@pytest.fixture
+def container(scene):
+    return scene.containers[0]
+
+
+def test_the_raw_log_is_read_completely_and_errors_are_reported(scene, container):
     container.written = [f"{stamp(1)} one\n", f"{stamp(2)}{' two' * 100_000}\n"]
     engine = scene.fake.engine()
     assert b"".join(engine.raw_log(scene.project, "cluster_sync_1")).decode() == "".join(container.written)
@@ -168,8 +172,7 @@ def test_the_raw_log_is_read_completely_and_errors_are_reported(scene):
         list(engine.raw_log(scene.project, "cluster_sync_1"))
 
 
-def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(scene):
-    [container] = scene.containers
+def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(scene, container):
     container.written = [f"{stamp(1)} one\n"]
     scene.follow()
     assert scene.next() == "one"
@@ -185,8 +188,7 @@ def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(sce
     assert scene.next() is None
 
 
-def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene):
-    [container] = scene.containers
+def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene, container):
     container.written = ["2026-11-23T23:00:01Z one\n"]
     scene.follow()
     assert scene.next() == "one"
@@ -202,8 +204,7 @@ def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene):
     assert scene.next() is None
 
 
-def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line(scene):
-    [container] = scene.containers
+def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line(scene, container):
     scene.follow()
     container.follower()  # and nothing is ever sent on it
     container.written = [f"{stamp(4)} last words\n"]
@@ -212,8 +213,7 @@ def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line
     assert scene.next() is None
 
 
-def test_following_continues_after_a_restart(scene):
-    [container] = scene.containers
+def test_following_continues_after_a_restart(scene, container):
     scene.follow()
     first = container.follower()
     first.put(f"{stamp(1)} before\n")
@@ -248,8 +248,7 @@ def test_following_continues_with_a_replacement_container(scene, tmp_path):
     assert scene.next() is None, "a stream left open by the first one does not block"
 
 
-def test_following_a_stopped_container_ends_immediately(scene):
-    [container] = scene.containers
+def test_following_a_stopped_container_ends_immediately(scene, container):
     container.state = "exited"
     container.written = [f"{stamp(1)} done\n"]
     thread = scene.follow()
@@ -259,8 +258,7 @@ def test_following_a_stopped_container_ends_immediately(scene):
     assert not thread.is_alive()
 
 
-def test_a_lost_engine_is_reported_immediately(scene):
-    [container] = scene.containers
+def test_a_lost_engine_is_reported_immediately(scene, container):
     scene.follow()
     container.follower()
     scene.fake.on("GET", "/containers/json", lambda exchange: exchange.hang_up())
@@ -280,14 +278,12 @@ def test_the_history_of_many_containers_is_chronological(tmp_path):
     assert [line.service for line in lines][:2] == ["cluster_sync_1", "cluster_sync_2"]
 
 
-def test_only_the_last_lines_are_requested_from_the_engine(scene):
-    [container] = scene.containers
+def test_only_the_last_lines_are_requested_from_the_engine(scene, container):
     container.written = [f"{stamp(second)} line {second}\n" for second in range(1, 10)]
     assert scene.fake.engine().last_lines(scene.project, container.name, 2) == ["line 8", "line 9"]
 
 
-def test_an_abandoned_follower_leaves_no_thread(scene):
-    [container] = scene.containers
+def test_an_abandoned_follower_leaves_no_thread(scene, container):
     container.written = [f"{stamp(1)} one\n"]
     lines = scene.fake.engine().logs(scene.project, scene.names, follow=True, since=None)
     assert next(lines).line == "one"

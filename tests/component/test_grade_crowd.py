@@ -31,3 +31,11 @@ def test_twins_can_be_stopped_between_two_messages(tmp_path):
     assert crowd.answers == 3
     for client in clients:
         client.close()
+
+
+def test_a_reader_names_the_first_byte_that_has_changed(tmp_path):
+    reader = FileReader(file := tmp_path / "output.txt")
+    for text in "abc", "abcdef", "abXdefg", "a":
+        file.write_text(text)
+        reader.look()
+    assert [sight.what.partition("from ")[2] for sight in reader.sights] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]

@@ -10,21 +10,16 @@ import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_follow import Kept, made, show_to
+from tests.projects import generated
 from tests.waiting import LIMIT
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
-from votesync_cli.project.compose_file import ComposeProject, parse, render
-from votesync_cli.project.spec import ClusterSpec
 from votesync_cli.views.follow import follow_logs
 from votesync_cli.votes.sampling import Sampler
 
 
-def project_of(directory: Path, clients: int) -> ComposeProject:
-    return parse(render(ClusterSpec(cluster="demo", nodes=2, clients=clients)), directory / "compose.yml", "demo", {})
-
-
 def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path: Path) -> None:
-    engine, project = MemoryEngine(), project_of(tmp_path, 2)
+    engine, project = MemoryEngine(), generated(tmp_path, 2, clients=2)
     assert why_quiet(engine, project) == "", "they are not created yet"
     for service in project.services:
         engine.create(project, service)
@@ -38,10 +33,10 @@ def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path: Path) -> No
 
 
 def test_without_clients_only_sending_is_suggested(tmp_path: Path) -> None:
-    said = how_to_go_on(MemoryEngine(), project_of(tmp_path, 0))
-    assert said.startswith("This cluster has no clients.")
-    assert "votesync send" in said
-    assert "start clients" not in said
+    advice = how_to_go_on(MemoryEngine(), generated(tmp_path, 2, clients=0))
+    assert advice.startswith("This cluster has no clients.")
+    assert "votesync send" in advice
+    assert "start clients" not in advice
 
 
 def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys: pytest.CaptureFixture[str]) -> None:

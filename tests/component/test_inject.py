@@ -7,11 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
+from tests.projects import generated
 from votesync_cli.chaos import inject
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.compose_file import ComposeProject, load, render
-from votesync_cli.project.sources import find
-from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.project.compose_file import ComposeProject
 
 
 @pytest.fixture
@@ -60,7 +59,5 @@ def test_healing_some_kinds_leaves_the_others(lab: MemoryEngine, project: Compos
 
 
 def test_without_fault_injection_no_node_is_contacted(tmp_path: Path, lab: MemoryEngine) -> None:
-    file = tmp_path / "off.yml"
-    file.write_text(render(ClusterSpec(cluster="c", nodes=5, faults=False, image="i", uid=1, gid=1)))
     with pytest.raises(CommandFailed, match="Fault injection is off"):
-        fault(lab, load(find(file, {}), "c"), "cut", "0:1")
+        fault(lab, generated(tmp_path, 5, faults=False), "cut", "0:1")

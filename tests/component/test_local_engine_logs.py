@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol import votelog
-from tests.component.local_projects import file_of, log_of, project, remove_all, seen, service, start_all, sweep
+from tests.component.local_projects import file_of, log_of, pid_of, project, remove_all, service
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.local import logs
 from votesync_cli.engines.local.engine import LocalEngine
@@ -23,12 +23,6 @@ print("end, without a newline", end="", flush=True)
 
 def _event(ts, node=0):
     return votelog.encode({"ts": ts, "mono": 1, "node": node, "event": "stop", "term": 1, "reason": "x"}).decode()
-
-
-@pytest.fixture(autouse=True)
-def _nothing_is_left(tmp_path):
-    yield
-    sweep(tmp_path)
 
 
 @pytest.fixture
@@ -72,16 +66,16 @@ def test_since_skips_earlier_lines(written):
     assert _read(written, since=2.0) == [("2", 2.5), ("1", 4.0), ("2:no newline", 0.0)]
 
 
-def test_the_last_lines_are_read_from_the_end(written):
-    log, engine = file_of(written).parent / "client_2.log", LocalEngine()
+def test_the_last_lines_are_read_from_the_end(local, written):
+    log = file_of(written).parent / "client_2.log"
     lines = [f"line {number} " + "é" * (number % 50) for number in range(5000)]
     log.write_text("\n".join(lines) + "\n")
     for count in (1, 7, 4000, 5000, 6000):
-        assert engine.last_lines(written, "client_2", count) == lines[-count:]
+        assert local.last_lines(written, "client_2", count) == lines[-count:]
     log.write_text("a\n\nb, without an end")
-    assert engine.last_lines(written, "client_2", 2) == ["", "b, without an end"]
+    assert local.last_lines(written, "client_2", 2) == ["", "b, without an end"]
     log.write_text("")
-    assert engine.last_lines(written, "client_2", 2) == engine.last_lines(written, "client_3", 2) == []
+    assert local.last_lines(written, "client_2", 2) == local.last_lines(written, "client_3", 2) == []
 
 
 def test_invalid_utf8_does_not_stop_the_reader(written):
@@ -93,42 +87,33 @@ def test_invalid_utf8_does_not_stop_the_reader(written):
     assert lines[-1] == "end"
 
 
-def test_follow_continues_after_a_restart_and_ends_with_the_last_service(tmp_path):
-    made, engine = (
-        project(tmp_path, service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1)),
-        LocalEngine(),
-    )
-    start_all(engine, made)
-    got, follower = _follow(engine.logs(made, ["client_1", "client_2"], follow=True, since=None))
+def test_follow_continues_after_a_restart_and_ends_with_the_last_service(local, launch, tmp_path):
+    made = launch(service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1))
+    got, follower = _follow(local.logs(made, ["client_1", "client_2"], follow=True, since=None))
     assert {_next(got).service, _next(got).service} == {"client_1", "client_2"}
-    engine.kill(made, "client_1")
-    engine.start(made, "client_1")
+    local.kill(made, "client_1")
+    local.start(made, "client_1")
     again = _next(got)
-    assert (again.service, again.line) == ("client_1", f"begin {seen(engine, made, 'client_1').pid}")
-    engine.stop(made, "client_1")
-    engine.stop(made, "client_2")
+    assert (again.service, again.line) == ("client_1", f"begin {pid_of(local, made, 'client_1')}")
+    local.stop(made, "client_1")
+    local.stop(made, "client_2")
     follower.join(LIMIT)
     assert not follower.is_alive(), "it ends when both have ended"
     assert [_next(got).line for _ in range(2)] == ["end, without a newline"] * 2
-    remove_all(engine, made)
 
 
-def test_follow_continues_with_a_recreated_service(tmp_path):
-    made, engine = (
-        project(tmp_path, service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1)),
-        LocalEngine(),
-    )
-    start_all(engine, made)
+def test_follow_continues_with_a_recreated_service(local, launch, tmp_path):
+    made = launch(service("client_1", COUNTER, tmp_path), service("client_2", COUNTER, tmp_path, id=1))
     until(lambda: "begin" in log_of(made, "client_1"), "it writes")
-    got, follower = _follow(engine.logs(made, ["client_1", "client_2"], follow=True, since=None))
+    got, follower = _follow(local.logs(made, ["client_1", "client_2"], follow=True, since=None))
     first = {_next(got).line, _next(got).line}
-    engine.remove(made, "client_1")
-    engine.create(made, made.services[0])
+    local.remove(made, "client_1")
+    local.create(made, made.services[0])
     lines = [_next(got), _next(got)]
     assert {line.service for line in lines} == {"client_1"}
     assert lines[0].line == "end, without a newline"
     assert lines[1].line not in first
-    remove_all(engine, made)
+    remove_all(local, made)
     follower.join(LIMIT)
     assert not follower.is_alive()
 

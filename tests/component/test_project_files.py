@@ -11,23 +11,18 @@ from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
 from node_runtime.disk.shared_file import MARK_DIR, OUTPUT_NAME, REPLACED
 from node_runtime.disk.term_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
+from tests.projects import generated
 from votesync_cli.actions.draft import drafted
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.project import project_files, services
-from votesync_cli.project.compose_file import parse, render
-from votesync_cli.project.spec import ClusterSpec
-
-
-def make(directory, nodes=3):
-    return parse(render(ClusterSpec(cluster="demo", nodes=nodes)), directory / "compose.yml", "demo", {})
 
 
 @pytest.fixture
 def project(tmp_path):
-    return make(tmp_path)
+    return generated(tmp_path)
 
 
 def has_run(project, output=b""):
@@ -36,7 +31,6 @@ def has_run(project, output=b""):
     marks.mkdir(parents=True)
     (project.shared_dir / OUTPUT_NAME).write_bytes(output)
     for node in project.nodes:
-        assert node.data_dir is not None
         (node.data_dir / JOURNAL_DIR).mkdir(parents=True)
         (node.data_dir / STATE_NAME).write_bytes(b"state")
         (marks / f"node_{node.id}").write_bytes(b"mark")
@@ -47,11 +41,8 @@ def test_the_file_names_match_those_of_the_node():
     assert (services.OUTPUT, project_files.MARKS, project_files.LOCK) == (OUTPUT_NAME, MARK_DIR, LOCK_NAME)
 
 
-def test_an_empty_project_is_valid(project):
+def test_a_missing_or_empty_output_belongs_to_no_cluster(project):
     project_files.check_journals(project)
-
-
-def test_an_empty_output_belongs_to_no_cluster(project):
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
     project_files.check_journals(project)
@@ -78,7 +69,6 @@ def test_a_cluster_continues_with_its_own_output(project):
 
 def test_rule_28_a_lost_journal_is_reported(project):
     has_run(project, b"ours")
-    assert project.nodes[1].data_dir is not None
     for path in project.nodes[1].data_dir.iterdir():
         path.rename(path.with_name(f"lost-{path.name}"))
     with pytest.raises(CheckFailed, match="journal of cluster_sync_2 is missing"):
@@ -88,7 +78,6 @@ def test_rule_28_a_lost_journal_is_reported(project):
 def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project):
     has_run(project, b"ours")
     for node, is_minority in ((project.nodes[2], True), (project.nodes[1], False)):
-        assert node.data_dir is not None
         node.data_dir.rename(node.data_dir.with_suffix(".lost"))
         with pytest.raises(CheckFailed) as caught:
             project_files.check_journals(project)
@@ -103,17 +92,17 @@ def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs
 def test_rule_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check_journals(make(tmp_path, nodes))
+        project_files.check_journals(generated(tmp_path, nodes))
     assert "3 nodes" in caught.value.message
     assert f"--nodes {nodes} --fresh" in caught.value.hint
 
 
 def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
     project_files.note_members(project)
-    other = make(tmp_path, 5)
+    other = generated(tmp_path, 5)
     project_files.check_journals(other)
     project_files.note_members(other)
-    has_run(make(tmp_path, 5), b"ours")
+    has_run(generated(tmp_path, 5), b"ours")
     project_files.check_journals(other)
 
 
@@ -178,40 +167,40 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
     before = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
-    said = project_files.move_aside(project, "20260101T000000Z")
-    assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in said
+    notes = project_files.move_aside(project, "20260101T000000Z")
+    assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in notes
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
     assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == b"ours"
     project_files.check_journals(project)
-    project_files.check_journals(make(project.directory, 5))
+    project_files.check_journals(generated(project.directory, 5))
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
-    has_run(make(tmp_path, 5), b"ours")
+    has_run(generated(tmp_path, 5), b"ours")
     copy = tmp_path / "shared_data" / "node_4" / OUTPUT_NAME
     copy.parent.mkdir()
     copy.write_bytes(b"a copy from before")
-    project_files.move_aside(make(tmp_path, 3), "20260101T000000Z")
+    project_files.move_aside(generated(tmp_path, 3), "20260101T000000Z")
     assert list((tmp_path / ".votesync" / "data").iterdir()) == [], "a node that joins later starts with an empty journal"
     assert not copy.exists()
 
 
 def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too(tmp_path):
-    has_run(make(tmp_path, 5))
-    assert len(project_files.remove_journals(make(tmp_path, 3))) == 5
+    has_run(generated(tmp_path, 5))
+    assert len(project_files.remove_journals(generated(tmp_path, 3))) == 5
 
 
 def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
-    project_files.retire(project, "node_2", 2, "now")
+    project_files.retire(project, "node_2", 2)
     assert (project.shared_dir / MARK_DIR / project.cluster / "node_2").read_bytes() == REPLACED
 
 
 def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check_journals(make(project.directory, 5), up=True)
+        project_files.check_journals(generated(project.directory, 5), up=True)
     assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
 
 
@@ -219,7 +208,6 @@ def test_another_cluster_on_the_same_journals_is_reported(project):
     has_run(project, b"ours")
     project_files.check_free(project, set())
     directory = project.nodes[1].data_dir
-    assert directory is not None
     (project.state_dir / "engine-first").write_text("local\n")
     with (directory / LOCK_NAME).open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it lives
@@ -232,7 +220,6 @@ def test_another_cluster_on_the_same_journals_is_reported(project):
 
 def test_a_fresh_start_without_files_is_silent(project):
     for node in project.nodes:
-        assert node.data_dir is not None
         node.data_dir.mkdir(parents=True, exist_ok=True)  # as `generate` makes them
     assert project_files.move_aside(project, "20260101T000000Z") == ()
 
@@ -292,16 +279,15 @@ def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
     assert subprocess.run([sys.executable, "-c", code, str(tmp_path)], check=True, capture_output=True).stdout == b"held\n"
 
 
-def test_the_last_engine_of_a_project_is_preferred_but_not_required(project):
-    said = []
+def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, progress):
     choice.note_engine(project, "local")
-    assert choice.select("auto", project, said.append).name == "local"
+    assert choice.select("auto", project).name == "local"
     choice.note_engine(project, None)
     assert choice.noted_engine(project) is None
-    assert choice.select("auto", project, said.append).name == "local"
-    assert said == [], "it is what one expects"
+    assert choice.select("auto", project).name == "local"
+    assert progress == [], "it is what one expects"
     with pytest.raises(UsageError, match="Unknown engine 'podman'"):
-        choice.select("podman", project, said.append)
+        choice.select("podman", project)
 
 
 def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_path, capfd):

@@ -259,7 +259,7 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engin
     for name in ("cluster_sync_2",) if is_left else ("cluster_sync_1", "cluster_sync_2"):
         engine.remove(lab, name)
     with pytest.raises(KeyboardInterrupt), recorder.open_after(engine, lab, {}, begun):
-        engine.prepare(lab, lambda _: None)
+        engine.prepare(lab)
     following = recorder.current(lab)
     assert (following is not None) == is_left
     assert following is None or [run.name for run in store.before(following)] == [first.name]

@@ -8,17 +8,16 @@ from types import SimpleNamespace
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
+from tests.projects import generated
 from tests.unit.test_membership import WANTED, members
 from votesync_cli.engines import membership
 from votesync_cli.engines.membership import converge
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.compose_file import parse, render
-from votesync_cli.project.spec import ClusterSpec
 
 
 def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch, tmp_path):
-    project = parse(render(ClusterSpec(cluster="demo", nodes=4, first=3)), tmp_path / "compose.yml", "demo", {})
+    project = generated(tmp_path, nodes=4, first=3)
     engine = MemoryEngine()
     for node in (*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)):
         engine.create(project, node)

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
+from tests.projects import generated
 from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.engines import rolling
@@ -13,14 +14,16 @@ from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import changes, plan
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
-from votesync_cli.progress import told_to
-from votesync_cli.project.compose_file import parse, render
-from votesync_cli.project.spec import ClusterSpec
 
 
 @pytest.fixture
 def project(tmp_path):
-    return parse(render(ClusterSpec(cluster="demo", nodes=3)), tmp_path / "compose.yml", "demo", {})
+    return generated(tmp_path, nodes=3)
+
+
+@pytest.fixture
+def engine():
+    return MemoryEngine()
 
 
 def up(engine, project, *, limit=20.0, rollback=True, wait=True):
@@ -29,16 +32,14 @@ def up(engine, project, *, limit=20.0, rollback=True, wait=True):
     execute_plan(run, plan(project, before), before, wait=wait, rollback=rollback)
 
 
-def test_clients_start_after_the_nodes_are_ready(project):
-    engine = MemoryEngine()
+def test_clients_start_after_the_nodes_are_ready(engine, project):
     up(engine, project)
     assert engine.calls == ["prepare demo", *(f"create {service.name}" for service in project.services)]
     assert changes(plan(project, engine.observe(project))) == ()
 
 
 @pytest.mark.parametrize("place", range(6))
-def test_a_failed_create_leaves_nothing(project, place):
-    engine = MemoryEngine()
+def test_a_failed_create_leaves_nothing(engine, project, place):
     broken = project.services[place].name
     engine.faults[f"create {broken}"] = EnvironmentFault("The disk is full.", "Make room.")
     with pytest.raises(EnvironmentFault, match="disk is full"):
@@ -49,8 +50,7 @@ def test_a_failed_create_leaves_nothing(project, place):
     assert [call.split()[1] for call in engine.calls if call.startswith("remove")] == made[::-1]
 
 
-def test_only_changes_of_this_run_are_rolled_back(project):
-    engine = MemoryEngine()
+def test_only_changes_of_this_run_are_rolled_back(engine, project):
     up(engine, project)
     engine.remove(project, "cluster_sync_3")
     engine.kill(project, "cluster_sync_2")
@@ -68,8 +68,7 @@ def test_only_changes_of_this_run_are_rolled_back(project):
     assert engine.prepared, "the network is not this run's"
 
 
-def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(project):
-    engine = MemoryEngine()
+def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(engine, project):
     up(engine, project)
     engine.pause(project, "cluster_sync_2")
     steps = plan(project, engine.observe(project))
@@ -81,8 +80,7 @@ def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(project):
     run.carry_out(steps)
 
 
-def test_a_rollback_continues_after_a_failed_step(project, capfd):
-    engine = MemoryEngine()
+def test_a_rollback_continues_after_a_failed_step(engine, project, capfd):
     engine.faults["create client_1"] = EnvironmentFault("No.", "Never.")
     engine.faults["remove cluster_sync_2"] = CommandFailed("It clings.", "Pull.")
     with pytest.raises(EnvironmentFault):
@@ -91,8 +89,7 @@ def test_a_rollback_continues_after_a_failed_step(project, capfd):
     assert "Rollback: It clings." in capfd.readouterr().err
 
 
-def test_no_rollback_leaves_everything(project):
-    engine = MemoryEngine()
+def test_no_rollback_leaves_everything(engine, project):
     engine.faults["create client_2"] = EnvironmentFault("No.", "Never.")
     with pytest.raises(EnvironmentFault):
         up(engine, project, rollback=False)
@@ -100,8 +97,7 @@ def test_no_rollback_leaves_everything(project):
     assert engine.prepared
 
 
-def test_ctrl_c_rolls_back_and_exits_with_130(project):
-    engine = MemoryEngine()
+def test_ctrl_c_rolls_back_and_exits_with_130(engine, project):
     engine.faults["create cluster_sync_2"] = KeyboardInterrupt()
     with pytest.raises(Interrupted) as caught:
         up(engine, project)
@@ -110,8 +106,7 @@ def test_ctrl_c_rolls_back_and_exits_with_130(project):
     assert not engine.prepared
 
 
-def test_a_second_ctrl_c_explains_how_to_remove_the_rest(project):
-    engine = MemoryEngine()
+def test_a_second_ctrl_c_explains_how_to_remove_the_rest(engine, project):
     engine.faults |= {"create client_1": KeyboardInterrupt(), "remove cluster_sync_2": KeyboardInterrupt()}
     with pytest.raises(Interrupted) as caught:
         up(engine, project)
@@ -130,8 +125,7 @@ def ended(role, code):
 
 
 @pytest.mark.parametrize(("role", "name"), [("node", "cluster_sync_2"), ("client", "client_2")])
-def test_a_failed_service_is_reported_with_its_last_lines(project, role, name):
-    engine = MemoryEngine()
+def test_a_failed_service_is_reported_with_its_last_lines(engine, project, role, name):
     engine.after_create = ended(role, 3)
     with pytest.raises(VotesyncError) as caught:
         up(engine, project)
@@ -141,8 +135,7 @@ def test_a_failed_service_is_reported_with_its_last_lines(project, role, name):
     assert engine.services == {}
 
 
-def test_an_oom_kill_is_distinguished_from_a_manual_kill(project):
-    engine = MemoryEngine()
+def test_an_oom_kill_is_distinguished_from_a_manual_kill(engine, project):
     engine.after_create = lambda service: replace(ended("node", 137)(service), starved=service.id == 1)
     engine.leader = None
     with pytest.raises(EnvironmentFault, match="cluster_sync_2 was killed: out of memory") as caught:
@@ -151,8 +144,7 @@ def test_an_oom_kill_is_distinguished_from_a_manual_kill(project):
 
 
 @pytest.mark.parametrize("code", [1, 4])
-def test_an_environment_fault_of_a_node_has_its_own_exit_code(project, code):
-    engine = MemoryEngine()
+def test_an_environment_fault_of_a_node_has_its_own_exit_code(engine, project, code):
     engine.after_create = ended("node", code)
     engine.leader = None
     with pytest.raises(VotesyncError) as caught:
@@ -160,26 +152,23 @@ def test_an_environment_fault_of_a_node_has_its_own_exit_code(project, code):
     assert caught.value.exit_code == code
 
 
-def test_a_client_that_finishes_immediately_is_not_a_failure(project):
-    engine = MemoryEngine()
+def test_a_client_that_finishes_immediately_is_not_a_failure(engine, project):
     engine.after_create = ended("client", 0)
     up(engine, project)
     assert engine.services["client_2"].exit_code == 0
 
 
-def test_without_waiting_no_node_is_contacted(project):
-    engine = MemoryEngine()
+def test_without_waiting_no_node_is_contacted(engine, project):
     engine.leader = None
     up(engine, project, wait=False)
     assert len(engine.services) == 6
 
 
-def test_nodes_that_work_are_not_replaced_while_another_one_cannot_answer(project):
-    engine = MemoryEngine()
+def test_nodes_that_work_are_not_replaced_while_another_one_cannot_answer(engine, project):
     up(engine, project)
     off = replace(engine.services["cluster_sync_3"], problem="vm3 cannot be reached.")
     refuse_outage(plan(project, [*engine.services.values(), off]), [off])
-    changed = [replace(found, config_hash="old") for found in (*engine.services.values(), off)]
+    changed = [replace(service, config_hash="old") for service in (*engine.services.values(), off)]
     with pytest.raises(CommandFailed, match="cluster_sync_3 would not come back: vm3 cannot be reached"):
         refuse_outage(plan(project, changed), changed)
 
@@ -254,13 +243,12 @@ def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings
         ({"state": "restarting"}, "client_2 does not run: it ends and is started again."),
     ],
 )
-def test_wait_says_which_client_does_not_run_where_and_why(project, change, why):
-    engine, said = MemoryEngine(), list[str]()
-    up(engine, project)
+def test_wait_says_which_client_does_not_run_where_and_why(project, progress, change, why):
+    engine = MemoryEngine(project, project.services)
     for name in ("client_1", "client_3"):
         engine.services[name] = replace(engine.services[name], state="exited", exit_code=0)
     engine.services["client_2"] = replace(engine.services["client_2"], **change)
-    with told_to(said.append), pytest.raises(TimedOut) as caught:
+    with pytest.raises(TimedOut) as caught:
         await_clients(engine, project, 0.0)
-    assert said == ["Waiting for 1 of 3 clients", why]
+    assert progress == ["Waiting for 1 of 3 clients", why]
     assert why in caught.value.message

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.commands.send import line_batches
+from votesync_cli.actions.input_lines import line_batches
 from votesync_cli.errors import UsageError
 
 

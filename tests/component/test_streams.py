@@ -15,9 +15,9 @@ def test_json_keeps_what_the_encoding_of_the_output_lacks(tmp_path):
     with contextlib.chdir(tmp_path):
         assert run(["generate", "--nodes", "1"])["code"] == 0
         (tmp_path / "shared_data" / "output.txt").write_text(f"{TEXT}\n", encoding="utf-8")
-        said = run(["file", "--json"])
-    assert said["code"] == 0, said
-    assert json.loads(str(said["out"])) == {"line": 1, "text": TEXT}
+        result = run(["file", "--json"])
+    assert result["code"] == 0, result
+    assert json.loads(str(result["out"])) == {"line": 1, "text": TEXT}
 
 
 def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path):
@@ -25,10 +25,10 @@ def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path):
     gone.mkdir()
     with contextlib.chdir(gone):
         gone.rmdir()
-        said = [run([verb]) for verb in VERBS]
-    strange = [one for one in said if one["code"] not in {0, 2, 4} or "internal error" in str(one["err"])]
+        results = [run([verb]) for verb in VERBS]
+    strange = [one for one in results if one["code"] not in {0, 2, 4} or "internal error" in str(one["err"])]
     assert not strange, strange
-    assert sum("The current directory no longer exists." in str(one["err"]) for one in said) > len(VERBS) / 2
+    assert sum("The current directory no longer exists." in str(one["err"]) for one in results) > len(VERBS) / 2
 
 
 def test_closed_streams_are_treated_as_empty(tmp_path):

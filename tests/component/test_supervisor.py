@@ -18,16 +18,17 @@ from node_runtime.net.operator_port import MAX_CONNECTIONS
 from node_runtime.protocol.config import TLS_VARIABLES, TlsFiles
 from node_runtime.tls import client_context
 from tests.ports import free_port, free_ports
+from tests.projects import generated
 from tests.waiting import until
 from votesync_cli.engines.local.logs import pieces
 from votesync_cli.engines.swarm import mirror
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.link import SupervisorLink, connected
+from votesync_cli.engines.swarm.logs import mirrored_log, sync_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.authority import open_authority
-from votesync_cli.project.compose_file import ComposeProject, parse, render
-from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.project.compose_file import ComposeProject
 
 TALKER = "import sys, time; print('up', flush=True); sys.stderr.write('here\\n'); time.sleep(1000)"
 STUBBORN = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True); time.sleep(1000)"
@@ -159,19 +160,17 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp
 
 def test_a_copied_log_grows_and_begins_anew_with_the_service(begin: Begin, tmp_path: Path) -> None:
     port = begin(sys.executable, "-c", TALKER)
-    copy = mirror.mirrored_log(tmp_path / "logs", "toy")
+    copy = mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "it has started")
-        assert mirror.sync_log(link, tmp_path / "logs", "toy") == 8
-        assert mirror.sync_log(link, tmp_path / "logs", "toy") == 0
+        assert sync_log(link, tmp_path / "logs", "toy") == 8
+        assert sync_log(link, tmp_path / "logs", "toy") == 0
         link.ask("kill")
         link.ask("start")
-        until(
-            lambda: mirror.sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"up\nhere\n" * 2, "it grows"
-        )
+        until(lambda: sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"up\nhere\n" * 2, "it grows")
     port = begin(sys.executable, "-c", "print('anew')", RUN="b")
     with connected("127.0.0.1", port, "toy", None) as link:
-        until(lambda: mirror.sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"anew\n", "another log")
+        until(lambda: sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"anew\n", "another log")
 
 
 def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin, tmp_path: Path) -> None:
@@ -179,16 +178,16 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin,
     logs = tmp_path / "logs"
 
     def lines() -> list[int]:
-        with mirror.mirrored_log(logs, "toy").open("rb") as stream:
+        with mirrored_log(logs, "toy").open("rb") as stream:
             return [int(line) for line in b"".join(pieces(stream, 1 << 16)).split() if len(line) == 100]
 
     with connected("127.0.0.1", port, "toy", None) as link:
-        until(lambda: mirror.sync_log(link, logs, "toy"), "something is copied")
+        until(lambda: sync_log(link, logs, "toy"), "something is copied")
         before = lines()
         assert before[0] == 0
         until(lambda: link.ask("look").header["thinned"] > 3 << 20, "the log is thinned out")
         link.ask("kill")
-        until(lambda: mirror.sync_log(link, logs, "toy") == 0, "all is copied")
+        until(lambda: sync_log(link, logs, "toy") == 0, "all is copied")
         now = lines()
         assert now[: len(before)] == before
         whole = [int(line) for line in _log_end(link).split() if len(line) == 100]  # the last one may be torn
@@ -291,8 +290,7 @@ class OneService:
 @pytest.fixture
 def project(tmp_path: Path) -> ComposeProject:
     """A cluster with one node."""
-    text = render(ClusterSpec(cluster="lab", nodes=1, copies=True, tls=True))
-    return parse(text, tmp_path / "compose.yml", "lab", {})
+    return generated(tmp_path, cluster="lab", nodes=1, copies=True, tls=True)
 
 
 def _engine(project: ComposeProject, begin: Begin, *command: str) -> tuple[SwarmEngine, OneService]:
@@ -308,7 +306,8 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(
     begin: Begin, project: ComposeProject, has_journal: bool
 ) -> None:
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
-    engine._start_first(project, "cluster_sync_1", "a")
+    engine.seats.begin_soon(project, "cluster_sync_1", "a")
+    engine.seats.close()
     assert manager.marked == {"cluster_sync_1"}
     if has_journal:
         (project.directory / "state" / "data").mkdir()
@@ -320,11 +319,12 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(
 def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(
     begin: Begin, project: ComposeProject, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("votesync_cli.engines.swarm.engine._FIRST_START", 0.3)
+    monkeypatch.setattr("votesync_cli.engines.swarm.seats._FIRST_START", 0.3)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
-    engine._start_first(project, "cluster_sync_1", "another run")
+    engine.seats.begin_soon(project, "cluster_sync_1", "another run")
+    engine.seats.close()
     assert manager.marked == set()
-    with engine._link(project, "cluster_sync_1") as link:
+    with engine.supervisors.link(project, "cluster_sync_1") as link:
         assert link.ask("look").header["state"] == "created"
 
 
@@ -343,12 +343,12 @@ def test_who_follows_the_file_gets_only_what_is_new(begin: Begin, project: Compo
 
 def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin: Begin, tmp_path: Path) -> None:
     port = begin(RUN="a")
-    log, copy = tmp_path / "state" / "log-a", mirror.mirrored_log(tmp_path / "logs", "toy")
+    log, copy = tmp_path / "state" / "log-a", mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:
         for text in (b"one\ntwo\nthree\n", b"one\ntwo\n", b"one\ntwo\nstarted again\nfour\n"):
             log.write_bytes(text)
-            mirror.sync_log(link, tmp_path / "logs", "toy")
+            sync_log(link, tmp_path / "logs", "toy")
             assert copy.read_bytes() == text
         log.write_bytes(b"one\nanother life, which is longer than what was here before\n")
-        mirror.sync_log(link, tmp_path / "logs", "toy")
+        sync_log(link, tmp_path / "logs", "toy")
         assert copy.read_bytes() == log.read_bytes()

@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
 from tests.waiting import LIMIT, until
-from votesync_cli.progress import told_to
+from votesync_cli.progress import redirect_progress
 
 long = pytest.mark.long
 pytestmark = pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)
@@ -59,7 +59,7 @@ class Project(Workspace):
                 recreated.append(match[1])
                 self.await_writes()
 
-        with told_to(watch):
+        with redirect_progress(watch):
             self.cli("up", "--timeout", str(LIMIT), *options)
         assert sorted(recreated) == sorted(before)
         assert not set(before.values()) & set(self.pids().values())

@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -36,6 +37,11 @@ class Workspace:
     def command(self, *words):
         """A verb as a process."""
         return [sys.executable, "-m", "votesync_cli", *words]
+
+    def begin(self, *words, **streams):
+        """Start a verb without waiting for it; its stderr is a pipe."""
+        streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE, **streams}
+        return subprocess.Popen(self.command(*words), cwd=self.directory, env=self.environment, text=True, **streams)
 
     def cli(self, *words, code=0):
         """Run a verb and check its exit code."""

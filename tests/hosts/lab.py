@@ -57,8 +57,8 @@ class Lab:
         `lost_votes`: a host was lost for good, with the last lines of its node's vote log.
         """
         self.votesync("stop", "clients")
-        told = {row["rule"]: row["status"] for row in self.rows("verify") if "rule" in row}
+        verdicts = {row["rule"]: row["status"] for row in self.rows("verify") if "rule" in row}
         unknown = {"majority", "one-writer"} if lost_votes else set()
-        assert len(told) == 12
-        assert all(status == "PASS" or (rule in unknown and status != "FAIL") for rule, status in told.items()), told
+        assert len(verdicts) == 12
+        assert all(status == "PASS" or (rule in unknown and status != "FAIL") for rule, status in verdicts.items()), verdicts
         self.votesync("down")

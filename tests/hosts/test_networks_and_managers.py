@@ -142,7 +142,7 @@ def test_doctor_names_a_port_that_is_closed(three, tmp_path):
     assert set(hosts().values()) == {"reached by this machine and by all hosts"}
     rule = "INPUT", "--protocol", "udp", "--dport", "4789", "--jump", "DROP"
     three.run("exec", 2, "iptables", "--insert", *rule)
-    found = hosts()[f"host hosts-{three.name}-2"]
+    check = hosts()[f"host hosts-{three.name}-2"]
     three.run("exec", 2, "iptables", "--delete", *rule)
-    assert "4789/udp" in found
-    assert f"closed for hosts-{three.name}-1" in found
+    assert "4789/udp" in check
+    assert f"closed for hosts-{three.name}-1" in check

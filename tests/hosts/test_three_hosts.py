@@ -10,7 +10,7 @@ import pytest
 from tests.hosts.lab import Lab
 from tests.released.versions import code_of
 from tests.waiting import until
-from votesync_cli.progress import told_to
+from votesync_cli.progress import redirect_progress
 
 pytestmark = pytest.mark.xdist_group("hosts")  # one set of hosts for all of them
 
@@ -74,7 +74,7 @@ def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three
             recreated.append(line)
             lab.grows(f"before: {line}")
 
-    with told_to(watch):
+    with redirect_progress(watch):
         lab.votesync("up")
     assert len(recreated) == 3
     lab.grows("after the upgrade")

@@ -17,13 +17,22 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_every_verb_has_help_with_examples(verb):
-    said = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
-    assert said.startswith(f"Usage: votesync {verb} [OPTIONS]")
-    examples = said.partition("Examples:\n")[2].partition("\n\n")[0].splitlines()
+def test_every_verb_has_help_with_examples_that_exist(verb):
+    help_ = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
+    assert help_.startswith(f"Usage: votesync {verb} [OPTIONS]")
+    examples = help_.partition("Examples:\n")[2].partition("\n\n")[0].splitlines()
     assert all(f"votesync {verb}" in example for example in examples)
     assert examples or verb in {"doctor", "fault", "runs"}, "the verbs of a group have examples of their own"
-    assert max(map(len, said.splitlines())) <= 80
+    assert max(map(len, help_.splitlines())) <= 80
+    for words in commands_in("\n".join(examples)):
+        check_exists(words)
+
+
+def check_exists(words):
+    """Check a verb and its options, without running it."""
+    place = words.index("--") if "--" in words else len(words)
+    done = CliRunner().invoke(app, [*words[:place], "--help", *words[place:]])
+    assert done.exit_code == 0, f"votesync {shlex.join(words)}: {done.output}"
 
 
 def commands_in(text):
@@ -36,8 +45,7 @@ def commands_in(text):
 def test_the_commands_in_the_docs_exist_with_their_options(page):
     blocks = re.findall(r"(?s)```.*?\n(.*?)```", page.read_text("utf-8"))
     for words in commands_in("".join(blocks)):
-        done = CliRunner().invoke(app, [*words, "--help"])
-        assert done.exit_code == 0, f"votesync {shlex.join(words)}: {done.output}"
+        check_exists(words)
 
 
 def test_the_page_of_commands_has_each_one_with_an_example():
@@ -47,16 +55,7 @@ def test_the_page_of_commands_has_each_one_with_an_example():
     assert sorted(verb for verb, _ in rows) == sorted({*VERBS, *parts} - {"runs list"}), "`runs` alone lists them"
     for verb, example in rows:
         assert example.startswith(verb)
-        done = CliRunner().invoke(app, [*shlex.split(example), "--help"])
-        assert done.exit_code == 0, f"votesync {example}: {done.output}"
-
-
-@pytest.mark.parametrize("verb", VERBS)
-def test_the_examples_in_the_help_exist_with_their_options(verb):
-    said = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
-    for words in commands_in(said.partition("Examples:")[2].partition("\n\n")[0]):
-        place = words.index("--") if "--" in words else len(words)
-        assert CliRunner().invoke(app, [*words[:place], "--help", *words[place:]]).exit_code == 0, words
+        check_exists(shlex.split(example))
 
 
 def code_of(error, context=None):

@@ -28,7 +28,7 @@ OVER = "services:\n  a:\n"
 Files = dict[str, str]
 
 
-def told(text, *, env="", **variables):
+def with_t(text, *, env="", **variables):
     """A node with one more variable, T."""
     files = {"compose.yml": NODE.replace('"0=a:6000"}', f'"0=a:6000", T: {text}}}')}
     return files | ({".env": env} if env else {}), variables
@@ -42,36 +42,36 @@ def over(lines, *, base="", name="compose.override.yml"):
 # What is in the directory and in the environment, and what the service becomes: a part of it, by field.
 CASES: dict[str, tuple[tuple[Files, dict[str, str]], dict[str, Any]]] = {
     # texts
-    "a time": (told("12:30"), {"T": "12:30"}),
-    "yes": (told("yes"), {"T": "yes"}),
-    "true": (told("True"), {"T": "true"}),
-    "an octal number": (told("010"), {"T": "8"}),
-    "no octal number": (told("08"), {"T": "8"}),
-    "a number with blanks": (told("1_000"), {"T": "1000"}),
-    "a date": (told("2026-01-31"), {"T": "2026-01-31 00:00:00 +0000 UTC"}),
-    "an exponent": (told("1e3"), {"T": "1000"}),
-    "a large number": (told("2500000.0"), {"T": "2.5e+06"}),
-    "a version": (told("3.10"), {"T": "3.1"}),
-    "a quoted number": (told("'010'"), {"T": "010"}),
-    "null": (told("null", T="outside"), {"T": "outside"}),
+    "a time": (with_t("12:30"), {"T": "12:30"}),
+    "yes": (with_t("yes"), {"T": "yes"}),
+    "true": (with_t("True"), {"T": "true"}),
+    "an octal number": (with_t("010"), {"T": "8"}),
+    "no octal number": (with_t("08"), {"T": "8"}),
+    "a number with blanks": (with_t("1_000"), {"T": "1000"}),
+    "a date": (with_t("2026-01-31"), {"T": "2026-01-31 00:00:00 +0000 UTC"}),
+    "an exponent": (with_t("1e3"), {"T": "1000"}),
+    "a large number": (with_t("2500000.0"), {"T": "2.5e+06"}),
+    "a version": (with_t("3.10"), {"T": "3.1"}),
+    "a quoted number": (with_t("'010'"), {"T": "010"}),
+    "null": (with_t("null", T="outside"), {"T": "outside"}),
     # variables
-    "set": (told("'${V}-$V'", V="1"), {"T": "1-1"}),
-    "not set": (told("'${V}-$V'"), {"T": "-"}),
-    "a default": (told("'${V:-2} ${E:-3} ${E-4}'", E=""), {"T": "2 3 "}),
-    "a nested default": (told("'${V:-${W:-${X-deep}}}'"), {"T": "deep"}),
-    "an alternative": (told("'${V:+is set}${E:+is full}${E+is there}'", V="1", E=""), {"T": "is setis there"}),
-    "dollars": (told("'$$V costs $5 or 5$'"), {"T": "$V costs $5 or 5$"}),
-    "required and set": (told("'${V:?must be set}'", V="1"), {"T": "1"}),
-    "required": (told("'${V:?must be set}'"), {}),
-    "required and empty": (told("'${V:?must be set}'", V=""), {}),
-    "no variable": (told("'${1}'"), {}),
-    "not closed": (told("'${V'"), {}),
+    "set": (with_t("'${V}-$V'", V="1"), {"T": "1-1"}),
+    "not set": (with_t("'${V}-$V'"), {"T": "-"}),
+    "a default": (with_t("'${V:-2} ${E:-3} ${E-4}'", E=""), {"T": "2 3 "}),
+    "a nested default": (with_t("'${V:-${W:-${X-deep}}}'"), {"T": "deep"}),
+    "an alternative": (with_t("'${V:+is set}${E:+is full}${E+is there}'", V="1", E=""), {"T": "is setis there"}),
+    "dollars": (with_t("'$$V costs $5 or 5$'"), {"T": "$V costs $5 or 5$"}),
+    "required and set": (with_t("'${V:?must be set}'", V="1"), {"T": "1"}),
+    "required": (with_t("'${V:?must be set}'"), {}),
+    "required and empty": (with_t("'${V:?must be set}'", V=""), {}),
+    "no variable": (with_t("'${1}'"), {}),
+    "not closed": (with_t("'${V'"), {}),
     # .env
-    "from .env": (told("$V", env="V=1"), {"T": "1"}),
-    "the environment counts more": (told("$V", env="V=1", V="2"), {"T": "2"}),
-    "quotes in .env": (told("$V", env="W=w\nexport V=\"$W\\t|\" # why\nX='$W'"), {"T": "w\t|"}),
-    "a comment in .env": (told("$V", env="# all\n\nV=a # b\n"), {"T": "a"}),
-    "a damaged .env": (told("$V", env="V=a\nthis is it\n"), {}),
+    "from .env": (with_t("$V", env="V=1"), {"T": "1"}),
+    "the environment counts more": (with_t("$V", env="V=1", V="2"), {"T": "2"}),
+    "quotes in .env": (with_t("$V", env="W=w\nexport V=\"$W\\t|\" # why\nX='$W'"), {"T": "w\t|"}),
+    "a comment in .env": (with_t("$V", env="# all\n\nV=a # b\n"), {"T": "a"}),
+    "a damaged .env": (with_t("$V", env="V=a\nthis is it\n"), {}),
     # further files
     "an override": (over("    environment: [T=1]\n"), {"ID": "0", "T": "1"}),
     "docker-compose.override.yml": (over("    user: '7'\n", name="docker-compose.override.yml"), {"user": "7"}),
@@ -111,7 +111,7 @@ CASES: dict[str, tuple[tuple[Files, dict[str, str]], dict[str, Any]]] = {
     "no env_file": (({"compose.yml": NODE + "    env_file: none\n"}, {}), {}),
     # other ways to write the same
     "yes and no": (({"compose.yml": NODE + "    read_only: yes\n    init: 'off'\n"}, {}), {"read_only": True, "init": False}),
-    "the name": (told("$COMPOSE_PROJECT_NAME", env="COMPOSE_PROJECT_NAME=it"), {"T": "it"}),
+    "the name": (with_t("$COMPOSE_PROJECT_NAME", env="COMPOSE_PROJECT_NAME=it"), {"T": "it"}),
     "the name in the file": (
         ({"compose.yml": "name: ${N:-It}\n" + NODE.replace("[a]", '["$COMPOSE_PROJECT_NAME"]')}, {}),
         {"command": ["it"]},
@@ -163,17 +163,17 @@ def compose_says(directory, environment, is_valid):
     assert (done.returncode == 0) is is_valid, done.stderr
     if not is_valid:
         return {}
-    said = json.loads(done.stdout.replace("$$", "$"))["services"]["a"]
+    service = json.loads(done.stdout.replace("$$", "$"))["services"]["a"]
     return {
-        **said["environment"],
-        "command": said["command"],
-        "user": said.get("user", ""),
-        "read_only": said.get("read_only", False),
-        "init": said.get("init", False),
-        "ports": [f"{port['published']}:{port['target']}" for port in said.get("ports", ())],
+        **service["environment"],
+        "command": service["command"],
+        "user": service.get("user", ""),
+        "read_only": service.get("read_only", False),
+        "init": service.get("init", False),
+        "ports": [f"{port['published']}:{port['target']}" for port in service.get("ports", ())],
         "volumes": [
             f"{Path(mount['source']).relative_to(directory)}:{mount['target']}{':ro' * mount.get('read_only', False)}"
-            for mount in said["volumes"]
+            for mount in service["volumes"]
         ],
     }
 
@@ -184,13 +184,13 @@ def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tm
     link.symlink_to(real)
     (tmp_path / "all.yml").write_text(NODE, "utf-8")
     (real / "compose.yml").symlink_to(tmp_path / "all.yml")
-    found = {}
+    projects = {}
     for place in (real, link):
         with contextlib.chdir(place):
-            found[place] = load(find(None, {"PWD": str(place)}))
-    assert [project.name for project in found.values()] == ["real", "link"]
-    assert [project.nodes[0].data_dir for project in found.values()] == [real / "data", link / "data"]
-    hashes = {project.nodes[0].config_hash for project in found.values()}
+            projects[place] = load(find(None, {"PWD": str(place)}))
+    assert [project.name for project in projects.values()] == ["real", "link"]
+    assert [project.nodes[0].data_dir for project in projects.values()] == [real / "data", link / "data"]
+    hashes = {project.nodes[0].config_hash for project in projects.values()}
     assert len(hashes) == 1, "nothing is created anew because somebody came another way"
 
 

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.net.faults import FaultRequest
-from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
-from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, requests, starts_and_ends, victims
+from votesync_cli.chaos.fault_words import FAULT_KINDS
+from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw, requests, starts_and_ends, victims
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, doubts_of, time_line
 from votesync_cli.result import Table
 from votesync_cli.views.page import text as text_of
@@ -25,13 +25,13 @@ def step(kind: str, target: str = "one", **more: object) -> PlannedFault:
 
 
 def test_each_seed_has_its_own_reproducible_schedule() -> None:
-    assert draw(7, 60, 5, 5, KINDS) == draw(7, 60, 5, 5, KINDS)
-    assert draw(7, 60, 5, 5, KINDS) != draw(8, 60, 5, 5, KINDS)
+    assert draw(7, 60, 5, 5, CHAOS_KINDS) == draw(7, 60, 5, 5, CHAOS_KINDS)
+    assert draw(7, 60, 5, 5, CHAOS_KINDS) != draw(8, 60, 5, 5, CHAOS_KINDS)
 
 
 def test_the_schedule_of_a_seed_never_changes() -> None:
     """A seed in a bug report has to stay valid; if this changes on purpose, say so in the release notes."""
-    assert [(s.at, s.lasts, s.kind, s.target) for s in draw(1, 60, 5, 5, KINDS)][:3] == [
+    assert [(s.at, s.lasts, s.kind, s.target) for s in draw(1, 60, 5, 5, CHAOS_KINDS)][:3] == [
         (0.5, 3.05, "partition", "minority"),
         (0.73, 1.02, "eio", "one"),
         (1.58, 3.21, "delay", "minority"),
@@ -40,23 +40,23 @@ def test_the_schedule_of_a_seed_never_changes() -> None:
 
 @given(st.integers(0, 2**32), st.floats(1, 300), st.integers(1, 9), st.integers(0, 9))
 def test_every_schedule_stays_within_its_time_and_valid_ranges(seed: int, seconds: float, nodes: int, clients: int) -> None:
-    steps = draw(seed, seconds, nodes, clients, KINDS)
+    steps = draw(seed, seconds, nodes, clients, CHAOS_KINDS)
     assert steps or seconds < 1.2
     assert [s.number for s in steps] == list(range(1, len(steps) + 1))
     for s in steps:
         assert 0 <= s.at <= s.at + s.lasts <= seconds + 0.02
-        chosen = victims(s, {"leader": 0, "holder": nodes - 1}, clients if s.kind == "client" else nodes)
-        assert len(set(chosen)) == len(chosen)
+        targets = victims(s, {"leader": 0, "holder": nodes - 1}, clients if s.kind == "client" else nodes)
+        assert len(set(targets)) == len(targets)
         if s.kind in FAULT_KINDS:
-            assert chosen
-            for request in requests(s, chosen, range(nodes)):
+            assert targets
+            for request in requests(s, targets, range(nodes)):
                 if request["from"] and request.get("to") != []:
                     assert FaultRequest.parse(request, range(nodes)).for_ms == pytest.approx(s.lasts * 1000, abs=1)
 
 
 def test_a_minute_has_every_kind_and_every_target_and_faults_overlap() -> None:
-    steps = draw(3, 60, 5, 5, KINDS)
-    assert {s.kind for s in steps} == set(KINDS)
+    steps = draw(3, 60, 5, 5, CHAOS_KINDS)
+    assert {s.kind for s in steps} == set(CHAOS_KINDS)
     assert {s.target for s in steps} == {"one", "leader", "holder", "minority", "majority", "all"}
     assert sum(a.at < b.at < a.at + a.lasts for a in steps for b in steps) > len(steps) / 2
 
@@ -89,9 +89,8 @@ def test_each_fault_has_its_requests() -> None:
 
 def test_at_the_same_time_faults_end_before_others_begin() -> None:
     first, second = step("kill", at=0.0, lasts=2.0), step("pause", number=2, at=2.0, lasts=1.0)
-    assert [(at, begins, s.number) for at, begins, s in starts_and_ends([second, first])] == [
-        (0.0, True, 1), (2.0, False, 1), (2.0, True, 2), (3.0, False, 2),
-    ]  # fmt: skip
+    moments = [(at, begins, fault.number) for at, begins, fault in starts_and_ends([second, first])]
+    assert moments == [(0.0, True, 1), (2.0, False, 1), (2.0, True, 2), (3.0, False, 2)]
 
 
 @pytest.mark.parametrize(

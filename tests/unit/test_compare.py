@@ -23,9 +23,9 @@ def test_a_python_file_stands_for_its_command_and_tells_its_theory():
 
 def test_every_example_says_what_an_entry_costs():
     programs = sorted((ROOT / "examples" / "nodes").glob("*.py"))
-    found = contenders([str(program) for program in programs])
-    assert len(found) == 6
-    assert all(0 < len(one.theory) < 12 for one in found)
+    entrants = contenders([str(program) for program in programs])
+    assert len(entrants) == 6
+    assert all(0 < len(one.theory) < 12 for one in entrants)
 
 
 def page(result):

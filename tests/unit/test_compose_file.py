@@ -9,8 +9,9 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.projects import parse
 from votesync_cli.errors import ComposeFileError, UsageError
-from votesync_cli.project.compose_file import authorship, parse, render
+from votesync_cli.project.compose_file import authorship, render
 from votesync_cli.project.spec import ClusterSpec
 
 FILE = Path("/somewhere/compose.yml")
@@ -151,8 +152,8 @@ def test_an_environment_may_be_a_list_and_inherit_values():
         '    environment:\n      <<: *client-environment\n      ID: "0"',
         "    environment: [ID=0, 'NODES=0=cluster_sync_1:5000', MESSAGES, RATE]",
     )
-    told = read(text, {"MESSAGES": "4"}).service("client_1").environment
-    assert told == {"ID": "0", "NODES": "0=cluster_sync_1:5000", "MESSAGES": "4"}
+    variables = read(text, {"MESSAGES": "4"}).service("client_1").environment
+    assert variables == {"ID": "0", "NODES": "0=cluster_sync_1:5000", "MESSAGES": "4"}
 
 
 @pytest.mark.parametrize(
@@ -303,7 +304,7 @@ def test_a_required_variable_is_reported():
     ],
 )
 def test_ignored_keys_and_variables_are_reported(text, note):
-    assert any(note in said for said in read(text).notes)
+    assert any(note in line for line in read(text).notes)
 
 
 @pytest.mark.parametrize(
@@ -355,3 +356,7 @@ def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
     assert project.nodes[1].environment["PEERS"] == "0=links:7100,1=cluster_sync_2:6001,2=links:7102"
     assert project.nodes[1].command == (("python", "my_node.py", "--text", "a $b") if "node" in node else ())
     assert all(service.is_foreign for service in project.nodes)
+
+
+def test_settings_that_are_no_mapping_are_ignored():
+    assert read(edited("x-votesync:", "x-votesync: 5\nx-other:")).settings == {}

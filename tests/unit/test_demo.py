@@ -9,17 +9,17 @@ from typer.testing import CliRunner
 from votesync_cli.app import app
 from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, shown
-from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS
+from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS
 
-SEATED = {seat: node for node, seat in enumerate(SEATS)}
+SEATED = {seat: node for node, seat in enumerate(DEMO_SEATS)}
 
 
 def steps(name):
-    whole = SCENARIOS[name].all_steps("docker", fresh=True), SCENARIOS[name].all_steps("local", is_up=True)
+    whole = DEMOS[name].all_steps("docker", fresh=True), DEMOS[name].all_steps("local", is_up=True)
     return [step.seated(SEATED) for some in whole for step in some]
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", DEMOS)
 def test_every_command_of_a_scenario_exists_with_its_options(name):
     for step in steps(name):
         program, *words = shlex.split(step.command)
@@ -29,7 +29,7 @@ def test_every_command_of_a_scenario_exists_with_its_options(name):
             assert done.exit_code == 0, f"{step.command}: {done.output}"
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", DEMOS)
 def test_a_scenario_names_nodes_and_ends_with_the_proof(name):
     for step in steps(name):
         assert "$" not in step.words + step.command + step.look
@@ -37,7 +37,7 @@ def test_a_scenario_names_nodes_and_ends_with_the_proof(name):
     assert steps(name)[-1].command == "votesync verify"
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", DEMOS)
 def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name):
     for step in steps(name):
         lines = shown(step.command)

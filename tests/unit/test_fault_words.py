@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.net.faults import FaultError, FaultRequest, LinkFaults
-from votesync_cli.chaos.fault_words import EXAMPLES, KINDS, Injection, milliseconds, parse_fault
+from votesync_cli.chaos.fault_words import EXAMPLES, FAULT_KINDS, Injection, milliseconds, parse_fault
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
 
@@ -97,10 +97,10 @@ def test_cutting_all_cuts_every_link() -> None:
     ],
 )
 def test_amounts(text: str, requests: list[dict[str, Any]]) -> None:
-    found = parse(text).requests
-    assert [{key: value for key, value in request.items() if key != "op"} for request in found] == requests
-    assert [request["op"] for request in found] == ["fault"] * len(found)
-    for request in found:
+    parsed = parse(text).requests
+    assert [{key: value for key, value in request.items() if key != "op"} for request in parsed] == requests
+    assert [request["op"] for request in parsed] == ["fault"] * len(parsed)
+    for request in parsed:
         FaultRequest.parse(request, FIVE)
 
 
@@ -165,7 +165,7 @@ def test_roles_are_resolved_only_if_used() -> None:
     assert parse_fault(["drop", "4", "10%"], FIVE, never).requests
 
 
-@given(st.lists(st.text(max_size=12), max_size=4), st.sampled_from(list(KINDS)))
+@given(st.lists(st.text(max_size=12), max_size=4), st.sampled_from(list(FAULT_KINDS)))
 def test_any_accepted_fault_is_valid_for_a_node(words: list[str], kind: str) -> None:
     try:
         order = parse_fault([kind, *words], FIVE, lambda role: [0])

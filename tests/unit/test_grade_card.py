@@ -16,8 +16,10 @@ LOST = FailureStory("message 1 of client c0 is gone", (("sent", "message 1 <&>")
 
 
 def played(scenario, seed, **grades):
-    found = {promise: grades.get(promise.replace("-", "_"), Grade.UNTRIED) for promise in PROMISES}
-    return Played(scenario, seed, tuple(PromiseGrade(p, g, LOST if g is Grade.BROKEN else None) for p, g in found.items()), 1.5)
+    by_promise = {promise: grades.get(promise.replace("-", "_"), Grade.UNTRIED) for promise in PROMISES}
+    return Played(
+        scenario, seed, tuple(PromiseGrade(p, g, LOST if g is Grade.BROKEN else None) for p, g in by_promise.items()), 1.5
+    )
 
 
 CARD = Card(

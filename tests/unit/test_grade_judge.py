@@ -26,15 +26,15 @@ def told(shown):
 
 
 def test_what_could_not_be_broken_is_not_exercised(tmp_path):
-    found = grades(trial(tmp_path, GOOD, FIRST, SECOND_ONE))
+    by_promise = grades(trial(tmp_path, GOOD, FIRST, SECOND_ONE))
     kept = {named.LOSS, named.INVENTED, named.ORDER, named.TIME, named.PREFIX}
-    assert {promise for promise, grade in found.items() if grade is Grade.KEPT} == kept
-    assert {grade for promise, grade in found.items() if promise not in kept} == {Grade.UNTRIED}
+    assert {promise for promise, grade in by_promise.items() if grade is Grade.KEPT} == kept
+    assert {grade for promise, grade in by_promise.items() if promise not in kept} == {Grade.UNTRIED}
 
 
 def test_without_any_answer_nothing_is_kept(tmp_path):
-    found = grades(replace(trial(tmp_path, b"", sent("c0", 1, 0.0)), looks=0))
-    assert set(found.values()) == {Grade.UNTRIED}
+    by_promise = grades(replace(trial(tmp_path, b"", sent("c0", 1, 0.0)), looks=0))
+    assert set(by_promise.values()) == {Grade.UNTRIED}
 
 
 def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tmp_path):

@@ -6,9 +6,10 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.projects import parse
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import Operation, changes, plan, rollback
-from votesync_cli.project.compose_file import parse, render
+from votesync_cli.project.compose_file import render
 from votesync_cli.project.spec import ClusterSpec
 
 
@@ -68,13 +69,13 @@ def test_a_running_service_without_a_record_is_recreated():
 
 
 def test_each_state_maps_to_one_step():
-    found = [
+    observed = [
         seen("cluster_sync_1", "paused"),
         seen("cluster_sync_2", "exited", code=137),
         seen("client_1", "exited", code=1),
         seen("client_2", "created"),
     ]
-    assert text(plan(TWO, found)) == (
+    assert text(plan(TWO, observed)) == (
         "unpause  cluster_sync_1: paused\n"
         "start    cluster_sync_2: exited with code 137\n"
         "start    client_1: exited with code 1\n"
@@ -98,8 +99,8 @@ def test_an_edit_recreates_only_the_affected_services():
 
 
 def test_a_service_created_by_compose_is_left_alone():
-    found = [replace(observed, config_hash="") for observed in all_seen()]
-    assert changes(plan(project(messages=7), found)) == ()
+    unlabelled = [replace(observed, config_hash="") for observed in all_seen()]
+    assert changes(plan(project(messages=7), unlabelled)) == ()
 
 
 def test_orphans_are_removed_first_clients_before_nodes():

@@ -11,8 +11,8 @@ def status(leader=1, *, up=2, healthy=True, why=""):
     return {"leader": leader, "healthy": healthy, "why": why, "peers": peers}
 
 
-def nodes(*said):
-    return [NodeStatus(f"n{node}", node, "running", one, "" if one else "no socket") for node, one in enumerate(said)]
+def nodes(*statuses):
+    return [NodeStatus(f"n{node}", node, "running", one, "" if one else "no socket") for node, one in enumerate(statuses)]
 
 
 def test_nodes_that_agree_are_ready():
@@ -30,7 +30,7 @@ def test_one_node_alone_is_a_cluster():
 
 
 @pytest.mark.parametrize(
-    ("said", "lack", "text"),
+    ("answer", "lack", "text"),
     [
         (None, "answer", "n2 to answer"),
         (status(None), "leader", "a leader"),
@@ -40,21 +40,21 @@ def test_one_node_alone_is_a_cluster():
         ({"leader": 1}, "majority", "n2 to reach a majority of the nodes"),
     ],
 )
-def test_each_missing_condition_of_a_node_is_reported(said, lack, text):
-    (found,) = obstacles(nodes(status(), status(), said))
-    assert (found.lack, [node.service for node in found.nodes], str(found)) == (lack, ["n2"], text)
+def test_each_missing_condition_of_a_node_is_reported(answer, lack, text):
+    (obstacle,) = obstacles(nodes(status(), status(), answer))
+    assert (obstacle.lack, [node.service for node in obstacle.nodes], str(obstacle)) == (lack, ["n2"], text)
 
 
 def test_two_leaders_count_as_no_leader():
     divided = nodes(status(0), status(1), status(1))
-    assert [found.lack for found in obstacles(divided)] == ["agreement"]
+    assert [obstacle.lack for obstacle in obstacles(divided)] == ["agreement"]
     assert leader(divided) is None
 
 
 def test_the_most_fundamental_obstacle_comes_first():
-    found = obstacles(nodes(status(healthy=False), status(None), None, status(None)))
-    assert [one.lack for one in found] == ["answer", "leader", "health"]
-    assert found[0].why == "no socket"
+    reasons = obstacles(nodes(status(healthy=False), status(None), None, status(None)))
+    assert [one.lack for one in reasons] == ["answer", "leader", "health"]
+    assert reasons[0].why == "no socket"
 
 
 def test_only_the_first_of_many_nodes_are_named():

@@ -25,14 +25,23 @@ def test_ps_shows_how_a_service_ended() -> None:
 
 def test_ps_as_json_has_all_fields() -> None:
     row = Observed("cluster_sync_1", "node", 0, "running", "healthy", pid=4711, client_address="127.0.0.1:5000")
-    (said,) = ps.service_table("p", "local", [row]).rows
-    assert {"service", "role", "id", "state", "health", "pid", "container", "client_address"} <= set(said)
-    assert (said["role"], said["id"], said["client_address"], said["pid"]) == ("node", 0, "127.0.0.1:5000", 4711)
+    (fields,) = ps.service_table("p", "local", [row]).rows
+    assert {"service", "role", "id", "state", "health", "pid", "container", "client_address"} <= set(fields)
+    assert (fields["role"], fields["id"], fields["client_address"], fields["pid"]) == ("node", 0, "127.0.0.1:5000", 4711)
 
 
 def node(number: int, *, healthy: bool = True) -> NodeStatus:
-    said = {"role": "follower", "term": 3, "leader": 0, "decided": 7, "last": 9, "written": 512, "queue": 1, "healthy": healthy}
-    return NodeStatus(f"cluster_sync_{number + 1}", number, "running", said)
+    fields = {
+        "role": "follower",
+        "term": 3,
+        "leader": 0,
+        "decided": 7,
+        "last": 9,
+        "written": 512,
+        "queue": 1,
+        "healthy": healthy,
+    }
+    return NodeStatus(f"cluster_sync_{number + 1}", number, "running", fields)
 
 
 def test_status_fails_without_a_healthy_majority() -> None:
@@ -102,5 +111,5 @@ def test_a_dry_run_shows_each_step_and_its_reason() -> None:
 
 
 def test_a_message_has_its_facts_as_json() -> None:
-    said = Said("kill", "It was killed.", {"service": "cluster_sync_1"})
-    assert (said.page, list(said.to_json())) == (("It was killed.",), [{"verb": "kill", "service": "cluster_sync_1"}])
+    result = Said("kill", "It was killed.", {"service": "cluster_sync_1"})
+    assert (result.page, list(result.to_json())) == (("It was killed.",), [{"verb": "kill", "service": "cluster_sync_1"}])

@@ -54,17 +54,17 @@ def test_an_invalid_value_is_reported_with_its_option(wrong, option):
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
+    ("wrong", "hint"),
     [
         ({"messages": 2**53}, "It must be a number from 0 to 4503599627370496."),
         ({"election_min_ms": 900.0}, "It must be more than --election-min (900)."),
         ({"heartbeat_ms": 300.0}, "It must be at most half of --election-min (400)."),
     ],
 )
-def test_limits_are_reported_with_option_names_and_all_digits(wrong, said):
+def test_limits_are_reported_with_option_names_and_all_digits(wrong, hint):
     with pytest.raises(UsageError) as caught:
         ClusterSpec(cluster="c", **wrong)
-    assert caught.value.hint == said
+    assert caught.value.hint == hint
 
 
 UNUSED = {"copies", "listen", "tls", "insecure", "faults", "first", "keep"}

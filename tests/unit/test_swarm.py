@@ -1,24 +1,25 @@
 """What a swarm is asked for and what it says: places on hosts, the request for a service, and why one does not run."""
 
 from dataclasses import replace
-from typing import Any, cast
+from types import SimpleNamespace
 
 import pytest
 from docker.errors import APIError
 
+from tests.projects import generated
 from votesync_cli.engines.swarm.create import MountedFile, Placement, service_request
-from votesync_cli.engines.swarm.deployed import Deployed, from_json, to_json
+from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.engine import SwarmEngine
-from votesync_cli.engines.swarm.labels import Host, assign, host_of, place_label
+from votesync_cli.engines.swarm.labels import Host, place_label
 from votesync_cli.engines.swarm.manager import Manager
+from votesync_cli.engines.swarm.placement import assign
+from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.compose_file import parse, render
-from votesync_cli.project.spec import ClusterSpec
 
 
 @pytest.fixture
 def project(tmp_path):
-    return parse(render(ClusterSpec(cluster="demo", nodes=5, copies=True)), tmp_path / "compose.yml", "demo", {})
+    return generated(tmp_path, nodes=5, copies=True)
 
 
 def host(number, labels=None, *, is_ready=True):
@@ -28,19 +29,18 @@ def host(number, labels=None, *, is_ready=True):
 def test_services_are_spread_evenly_and_stay_where_their_volume_is(project):
     kept = {place_label(project, "cluster_sync_5"): "0123"}
     hosts = [host(1), host(2, kept), host(3), host(4, is_ready=False)]
-    added = assign(project, hosts)
-    assert place_label(project, "cluster_sync_5") not in {label for labels in added.values() for label in labels}
-    settled = [host(int(one.id[2:]), {**one.labels, **added.get(one.id, {})}) for one in hosts]
-    places = [host_of(project, service.name, settled) for service in project.nodes]
-    assert sorted(place.name for place in places if place) == ["vm1", "vm1", "vm2", "vm2", "vm3"]
-    assert assign(project, settled) == {}
+    assigned = assign(project, hosts)
+    assert assigned.keys() == {service.name for service in project.services} - {"cluster_sync_5"}
+    assert sorted(assigned[node.name].name for node in project.nodes[:4]) == ["vm1", "vm1", "vm2", "vm3"]
 
 
 def test_a_host_that_does_not_answer_gets_nothing_while_there_are_others(project):
     left = {place_label(project, f"cluster_sync_{number}"): "0123" for number in (1, 2, 3, 4)}
     hosts = [host(1, left), host(2), host(3)]
-    assert assign(project, hosts, {"vm2"}).keys() == {"id1", "id3"}
-    assert assign(project, hosts, {"vm1", "vm2", "vm3"}).keys() == assign(project, hosts).keys() == {"id1", "id2", "id3"}
+    assert {one.name for one in assign(project, hosts, {"vm2"}).values()} == {"vm1", "vm3"}
+    assert assign(project, hosts, {"vm1", "vm2", "vm3"}) == assign(project, hosts)
+    with pytest.raises(EnvironmentFault, match="No host of the swarm is ready"):
+        assign(project, [host(1, is_ready=False)])
 
 
 def test_a_manager_that_others_do_not_reach_is_not_ready():
@@ -55,7 +55,7 @@ class Seats:
     def __init__(self):
         self.deeds = []
 
-    def mark(self, project, name, authority, kind):
+    def mark(self, project, name, kind):
         self.deeds.append(f"{kind} {name}")
 
     def deployed(self, project, patience):
@@ -73,13 +73,13 @@ class Seats:
 
 def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
     seats = Seats()
-    said = SwarmEngine(cast(Any, seats)).discard(project, ["cluster_sync_2"])
+    notes = SwarmEngine(seats).discard(project, ["cluster_sync_2"])
     assert seats.deeds == [
         "io.votesync.left cluster_sync_2",
         "label {'votesync.demo.cluster_sync_2': None}",
         "unmark ['cluster_sync_2']",
     ]
-    assert "stays on its host" in said[0]
+    assert "stays on its host" in notes[0]
 
 
 def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
@@ -89,10 +89,15 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
     assert task["Placement"] == {"Constraints": ["node.labels.votesync.demo.cluster_sync_3==0123"]}
     assert container["Command"] == ["python3", "-m", "node_runtime", "supervise", "python3", "-m", "node_runtime", "node"]
-    told = dict(item.split("=", 1) for item in container["Env"])
-    assert (told["ID"], told["FILE"], told["SUPERVISOR_PORT"], told["BIND"]) == ("2", "copies", "9002", "0.0.0.0")
-    assert (told["DATA_DIR"], told["SHARED_DIR"]) == ("/var/lib/votesync/data", "/var/lib/votesync/shared")
-    assert "MARKS_DIR" not in told
+    variables = dict(item.split("=", 1) for item in container["Env"])
+    assert (variables["ID"], variables["FILE"], variables["SUPERVISOR_PORT"], variables["BIND"]) == (
+        "2",
+        "copies",
+        "9002",
+        "0.0.0.0",
+    )
+    assert (variables["DATA_DIR"], variables["SHARED_DIR"]) == ("/var/lib/votesync/data", "/var/lib/votesync/shared")
+    assert "MARKS_DIR" not in variables
     assert [mount["Source"] for mount in container["Mounts"] if mount["Type"] == "volume"] == ["demo_cluster_sync_3_0123"]
     assert (container["CapabilityDrop"], container["ReadOnly"], container["Healthcheck"]) == (["ALL"], True, {"Test": ["NONE"]})
     assert [secret["File"]["Mode"] for secret in container["Secrets"]] == [0o400]
@@ -101,8 +106,8 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
 
 
 def item(image="python:3.12-slim"):
-    told = {"service": "cluster_sync_1", "role": "node", "id": "0", "config-hash": "h", "port": "9000"}
-    labels = {f"io.votesync.{name}": value for name, value in told.items()}
+    fields = {"service": "cluster_sync_1", "role": "node", "id": "0", "config-hash": "h", "port": "9000"}
+    labels = {f"io.votesync.{name}": value for name, value in fields.items()}
     return {"ID": "x", "Spec": {"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": image}}}}
 
 
@@ -124,11 +129,10 @@ def task(state, error=""):
     ],
 )
 def test_why_a_service_does_not_run(tasks, state, problem):
-    found = Deployed.read(item(), tasks, host(1))
-    assert found.state == state
-    assert problem in found.problem
-    assert bool(found.problem) == bool(problem)
-    assert from_json(to_json([found])) == [found]
+    service = Deployed.read(item(), tasks, host(1))
+    assert service.state == state
+    assert problem in service.problem
+    assert bool(service.problem) == bool(problem)
 
 
 def test_a_manager_that_leads_has_its_address_from_the_managers():
@@ -155,10 +159,9 @@ class AnothersManager:
 
 
 def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
-    text = render(ClusterSpec(cluster="demo", nodes=3, copies=True, listen="0.0.0.0"))
-    project = parse(text, tmp_path / "compose.yml", "demo", {})
+    project = generated(tmp_path, cluster="demo", nodes=3, copies=True, listen="0.0.0.0")
     with pytest.raises(EnvironmentFault, match="from another directory"):
-        SwarmEngine(cast(Any, AnothersManager())).prepare(project, lambda _: None)
+        SwarmEngine(AnothersManager()).prepare(project)
 
 
 @pytest.mark.parametrize(
@@ -166,10 +169,9 @@ def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
     [({"listen": "10.0.0.1"}, "not on 10.0.0.1 only"), ({"listen": "0.0.0.0", "insecure": True}, "always use TLS")],
 )
 def test_what_a_swarm_cannot_publish_as_asked_is_refused(tmp_path, doors, why):
-    text = render(ClusterSpec(cluster="demo", nodes=3, copies=True, **doors))
-    project = parse(text, tmp_path / "compose.yml", "demo", {})
+    project = generated(tmp_path, cluster="demo", nodes=3, copies=True, **doors)
     with pytest.raises(EnvironmentFault, match=why):
-        SwarmEngine(cast(Any, None)).prepare(project, lambda _: None)
+        SwarmEngine(None).prepare(project)
 
 
 class Hesitant:
@@ -187,7 +189,7 @@ class Hesitant:
 
 def test_a_service_that_was_created_during_an_election_is_no_conflict():
     api = Hesitant()
-    Manager(cast(Any, api)).create("cluster_sync_1", {"name": "demo_cluster_sync_1"})
+    Manager(api).create("cluster_sync_1", {"name": "demo_cluster_sync_1"})
     assert api.made == ["demo_cluster_sync_1"]
 
 
@@ -217,16 +219,16 @@ class Shared:
         return float(self.spec["Dispatcher"]["HeartbeatPeriod"]) / 1e9
 
 
-def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_restored(project):
-    api, said = Shared(), list[str]()
-    manager, other = Manager(cast(Any, api)), replace(project, name="other")
-    manager.be_patient(project, "", said.append)
+def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_restored(project, progress):
+    api = Shared()
+    manager, other = Manager(api), replace(project, name="other")
+    manager.be_patient(project, "")
     manager.be_as_before(project)
     assert api.changes == 0
-    assert "silent for 15 s" in said[0]
+    assert "silent for 15 s" in progress[0]
     for _ in range(2):
-        manager.be_patient(project, "120", said.append)
-        manager.be_patient(other, "90", said.append)
+        manager.be_patient(project, "120")
+        manager.be_patient(other, "90")
     manager.be_as_before(other)
     assert api.period == 90
     manager.be_as_before(project)
@@ -235,8 +237,17 @@ def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_resto
 
 def test_a_heartbeat_that_somebody_else_has_set_since_stays(project):
     api = Shared()
-    manager = Manager(cast(Any, api))
-    manager.be_patient(project, "120", lambda _: None)
+    manager = Manager(api)
+    manager.be_patient(project, "120")
     api.spec["Dispatcher"] = {"HeartbeatPeriod": 30_000_000_000}
     manager.be_as_before(project)
     assert (api.period, api.spec["Labels"]) == (30, {})
+
+
+def test_services_are_remembered_while_the_managers_have_no_majority(project):
+    def leaderless(*_):
+        raise EnvironmentFault("The swarm does not have a leader.", "Wait.")
+
+    service = Deployed.read(item(), [task("running")], host(1))
+    for deployed in lambda *_: [service], leaderless:
+        assert Supervisors(SimpleNamespace(deployed=deployed)).deployed(project) == {"cluster_sync_1": service}

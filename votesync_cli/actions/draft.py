@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
@@ -14,28 +15,28 @@ from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.context import compose_file, compose_sources, name_of
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
-from votesync_cli.engines.docker.connection import is_rootless
-from votesync_cli.errors import ComposeFileError, UsageError
+from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import Authorship, ComposeProject, authorship, load, read_text, render, settings_of
+from votesync_cli.project.compose_file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.document import Document
 from votesync_cli.project.project_files import (
     give,
     make_directory,
     open_state_dir,
-    owner_of,
     person,
     started_with,
-    unusable,
+    user_of,
+    using,
     write_file,
 )
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import ClusterSpec, flag_of, spec_from
 from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
 # What is asked for now ends what was asked for earlier and cannot go with it.
-ENDS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
+_ENDS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
 OTHERS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
 
 
@@ -58,9 +59,9 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
     """
     # Several hosts have no directory in common, and other machines reach their ports.
     on_hosts = {"copies": True, "listen": "0.0.0.0"} if common.engine in choice.ELSEWHERE else {}
-    asked, old = {**on_hosts, **options}, _existing(common, force=force)
+    asked = {**on_hosts, **options}
+    old, stored = _existing(compose_file(common), force=force, anew=anew)
     whose = authorship(old) if old is not None else None
-    stored = _settings(common, old, force=force or anew) if old else {}
     settings = {} if anew else stored
     if old is not None and whose in OTHERS and not force:
         different = sorted(name for name, value in asked.items() if settings.get(name) != value)
@@ -97,20 +98,18 @@ def _first(common: Common, stored: Mapping[str, Any], spec: ClusterSpec) -> int 
     return started if started != spec.nodes else None
 
 
-def save_draft(common: Common, draft: Draft) -> None:
+def save_draft(draft: Draft) -> None:
     """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
 
     Raises: EnvironmentFault.
     """
-    path, project = compose_file(common), draft.project
+    path, project = draft.project.file, draft.project
     if draft.write:
         if draft.whose in OTHERS:
             kept = path.with_name(path.name + ".old")
-            try:
+            with using(kept):
                 shutil.copyfile(path, kept)
                 give(kept)
-            except OSError as error:
-                raise unusable(kept, error) from None
             say(f"Kept the old file as {kept.name}.")
         write_file(path.resolve(), draft.text)  # a link stays one
         say(f"{'Wrote' if draft.whose is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
@@ -119,7 +118,7 @@ def save_draft(common: Common, draft: Draft) -> None:
     _make_certificates(project)
     for service in project.services:
         for mount in service.volumes:
-            make_directory(mount.source, owner_of(service))
+            make_directory(mount.source, user_of(service))
     if project.build is not None and project.build.context == project.state_dir / "image":
         write_context(project.build.context)
 
@@ -127,35 +126,26 @@ def save_draft(common: Common, draft: Draft) -> None:
 def _make_certificates(project: ComposeProject) -> None:
     """The certificates that the services of the file want to find."""
     if any("TLS_CA" in service.environment for service in project.services):
-        from votesync_cli.project.authority import open_authority  # here, since most clusters need none
+        from votesync_cli.project.authority import authority_of  # here, since most clusters need none
 
-        authority = open_authority(project.state_dir, project.cluster)
+        authority = authority_of(project)
         for node in project.nodes:
             authority.node(node.id)
 
 
-def _existing(common: Common, *, force: bool) -> str | None:
-    """The text of the existing file; empty if it is not text and will be replaced."""
-    path = compose_file(common)
-    if not path.exists() and not path.is_symlink():
-        return None
+def _existing(path: Path, *, force: bool, anew: bool) -> tuple[str | None, Mapping[str, Any]]:
+    """The text of the existing file, and its settings. What is damaged and will be replaced is empty."""
+    if not os.path.lexists(path):
+        return None, {}
+    text = ""
     try:
-        return read_text(path)
+        text = read_text(path)
+        settings = Document((path.name, text)).settings if text else {}
     except ComposeFileError:
-        if force:
-            return ""
+        if force or (anew and text):
+            return text, {}
         raise
-
-
-def _settings(common: Common, text: str, *, force: bool) -> Mapping[str, Any]:
-    """The settings that a file was written with; none if it is damaged and will be replaced."""
-    try:
-        settings = settings_of(Document(text, compose_file(common).name))
-        return {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
-    except ComposeFileError:
-        if force:
-            return {}
-        raise
+    return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
 
 
 def _user(common: Common, old: str | None) -> tuple[int, int]:
@@ -164,8 +154,10 @@ def _user(common: Common, old: str | None) -> tuple[int, int]:
     before = (int(match[1]), int(match[2])) if match is not None else None
     if before in {user, (0, 0)}:
         return before
-    asks = user != (0, 0) and common.engine in {None, "auto", "docker"}
-    return (0, 0) if asks and is_rootless(choice.DOCKER_ANSWERS_WITHIN) else user
+    if user != (0, 0) and common.engine in {None, "auto", "docker"}:
+        with contextlib.suppress(EnvironmentFault), contextlib.closing(choice.connect_docker()) as docker:
+            return (0, 0) if docker.rootless else user
+    return user
 
 
 def _spec(common: Common, settings: Mapping[str, Any], asked: Mapping[str, Any], user: tuple[int, int]) -> ClusterSpec:
@@ -173,7 +165,7 @@ def _spec(common: Common, settings: Mapping[str, Any], asked: Mapping[str, Any],
     cluster = settings.get("cluster")
     name = cluster if isinstance(cluster, str) else name_of(common)[:63]
     asked = {"base_image": base, **asked} if base else asked
-    ended = {ENDS[option] for option, value in asked.items() if value and option in ENDS}
+    ended = {_ENDS[option] for option, value in asked.items() if value and option in _ENDS}
     settings = {option: value for option, value in settings.items() if option not in ended}
     if not asked.keys().isdisjoint({"node", "node_image"}):  # another node: nothing of the one before applies
         asked = {**asked, "node_dir": _here(compose_file(common).parent.resolve())}

@@ -8,7 +8,7 @@ from votesync_cli.chaos import inject
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import recorder
 
 

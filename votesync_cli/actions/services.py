@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.chaos.fault_words import ROLES
@@ -15,14 +15,14 @@ from votesync_cli.engines.node_status import why_silent
 from votesync_cli.engines.polling import each
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder
 
-ENDED = ("created", "exited", "dead")
-RUNNING = ("running", "restarting")
-PAUSED = ("paused",)
-CLIENTS = "clients"
+_DOWN = ("created", "exited", "dead")
+_RUNNING = ("running", "restarting")
+_PAUSED = ("paused",)
+_CLIENTS = "clients"
 
 
 class Action(NamedTuple):
@@ -35,7 +35,7 @@ class Action(NamedTuple):
 
 
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
-    if existing(engine, project, name).state in PAUSED:
+    if existing(engine, project, name).state in _PAUSED:
         engine.unpause(project, name)  # a paused process cannot handle SIGTERM
     elif project.service(name).role == "node" and project.links is None:
         hand_over(engine, project, name)
@@ -48,12 +48,12 @@ def _restart(engine: Engine, project: ComposeProject, name: str) -> None:
 
 
 ACTIONS = {
-    "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=ENDED),
+    "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=_DOWN),
     "stop": Action("Stopped", _stop),
-    "start": Action("Started", lambda engine, *service: engine.start(*service), refused=PAUSED, done=RUNNING),
-    "restart": Action("Restarted", _restart, refused=PAUSED),
-    "pause": Action("Paused", lambda engine, *service: engine.pause(*service), refused=ENDED, done=PAUSED),
-    "unpause": Action("Resumed", lambda engine, *service: engine.unpause(*service), refused=ENDED, done=RUNNING),
+    "start": Action("Started", lambda engine, *service: engine.start(*service), refused=_PAUSED, done=_RUNNING),
+    "restart": Action("Restarted", _restart, refused=_PAUSED),
+    "pause": Action("Paused", lambda engine, *service: engine.pause(*service), refused=_DOWN, done=_PAUSED),
+    "unpause": Action("Resumed", lambda engine, *service: engine.unpause(*service), refused=_DOWN, done=_RUNNING),
 }
 
 
@@ -69,54 +69,45 @@ def act_on(common: Common, verb: str, nodes: Sequence[str]) -> Iterator[Said]:
         targets = {service.name: service for services in selected for service in services}
         named = {services[0].name for services in selected if len(services) == 1}
 
-        idle = set[str]()
-
-        def apply(name: str) -> Observed | None:
-            state = existing(engine, project, name).state
-            if state in action.refused and name not in named:
+        def apply(name: str) -> tuple[Observed, bool] | None:
+            before = existing(engine, project, name)
+            if before.state in action.refused and name not in named:
                 return None
-            if state in action.refused:
-                raise _refusal(verb, targets[name], state)
-            if state in action.done:
-                idle.add(name)
-            else:
-                action.run(engine, project, name)
-            return existing(engine, project, name)
+            if before.state in action.refused:
+                raise _refusal(verb, targets[name], before.state)
+            if before.state in action.done:
+                return before, False
+            action.run(engine, project, name)
+            return existing(engine, project, name), True
 
-        outcomes = {name: outcome for name, outcome in each(list(targets), apply).items() if outcome is not None}
-    if not outcomes:
+        outcomes, errors = each(targets, apply)
+    if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {verb}.", "See `votesync ps`.")
-    return _results(project, verb, outcomes, idle, nodes)
+    return _results(project, verb, filter(None, outcomes.values()), list(errors.values()), nodes)
 
 
 def _results(
-    project: ComposeProject,
-    verb: str,
-    outcomes: Mapping[str, Observed | VotesyncError],
-    idle: Collection[str],
-    typed: Collection[str],
+    project: ComposeProject, verb: str, done: Iterable[tuple[Observed, bool]], errors: list[VotesyncError], typed: Sequence[str]
 ) -> Iterator[Said]:
-    """What was done, then what could not be; with the services in `idle`, nothing had to be done.
+    """A sentence for each service, whether it had to change or not; then the first error is raised.
 
     Services that were `typed` by name are named so, too: the ids are one less.
-
-    Raises: VotesyncError.
     """
-    for name, outcome in outcomes.items():
-        if not isinstance(outcome, VotesyncError):
-            if name not in idle:
-                recorder.note_deed(project, verb, name)
-            facts = {"project": project.name, "service": name, "role": outcome.role, "id": outcome.id, "state": outcome.state}
-            what = project.find(name).title + (f" ({name})" if name in typed else "")
-            yield Said(verb, f"{f'Already {outcome.state}:' if name in idle else ACTIONS[verb].past_tense} {what}", facts)
-    if errors := [outcome for outcome in outcomes.values() if isinstance(outcome, VotesyncError)]:
-        for error in errors[1:]:
-            say(error.message)
+    for service, has_changed in done:
+        name = service.service
+        if has_changed:
+            recorder.note_deed(project, verb, name)
+        facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
+        what = project.find(name).title + (f" ({name})" if name in typed else "")
+        yield Said(verb, f"{ACTIONS[verb].past_tense if has_changed else f'Already {service.state}:'} {what}", facts)
+    for error in errors[1:]:
+        say(error.message)
+    if errors:
         raise errors[0]
 
 
 def _refusal(verb: str, service: Service, state: str) -> CommandFailed:
-    hint = f"Run `votesync {'unpause' if state in PAUSED else 'start'} {service.name}` first."
+    hint = f"Run `votesync {'unpause' if state in _PAUSED else 'start'} {service.name}` first."
     return CommandFailed(f"Cannot {verb} {service.title}: it is {why_silent(state)}.", hint)
 
 
@@ -125,10 +116,10 @@ def _select(engine: Engine, project: ComposeProject, text: str) -> list[Service]
 
     Raises: UsageError with the role that was probably meant.
     """
-    if text == CLIENTS:
+    if text == _CLIENTS:
         return list(project.clients)
     if text in ROLES:
         return [project.find(str(node)) for node in nodes_with(engine, project, text)]
-    if near := nearest(text, (*ROLES, CLIENTS)):
+    if near := nearest(text, (*ROLES, _CLIENTS)):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {near}?")
     return [project.find(text)]

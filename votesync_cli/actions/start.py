@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -21,7 +19,7 @@ from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service
 from votesync_cli.runs import recorder
 
@@ -61,7 +59,7 @@ def start_cluster(
             _settle_data(engine, project, before, fresh=fresh, wait=wait)
             previous = as_it_ran(common, project)
             run.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
-            save_draft(common, draft)
+            save_draft(draft)
             begun = recorder.begin(engine, previous, steps, anew=not before)
             run.before_removal = partial(recorder.last_words, engine, previous, begun)
             with recorder.open_after(engine, project, {**options, "fresh": True} if fresh else options, begun):
@@ -94,18 +92,10 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> Non
 def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
     """Refuse to run the same nodes on a second engine, where they would use the same journals."""
     noted = choice.noted_engine(project)
-    if noted is None or noted == engine.name:
-        return
-    try:
-        other = choice.connect_engine(noted)
-    except VotesyncError:
-        return  # probably nothing runs there, and the journals are locked anyway
-    with contextlib.closing(other):
-        if other.observe(project):
-            raise CommandFailed(
-                f"Project {project.name} already exists on the {noted} engine.",
-                f"Omit --engine, or run `votesync down --engine {noted}` first.",
-            )
+    # Where the other one does not answer, probably nothing runs, and the journals are locked anyway.
+    if noted is not None and noted != engine.name and choice.exists_on(noted, project):
+        hint = f"Omit --engine, or run `votesync down --engine {noted}` first."
+        raise CommandFailed(f"Project {project.name} already exists on the {noted} engine.", hint)
 
 
 def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
@@ -115,18 +105,14 @@ def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Obser
     )
     if not fresh:
         project_files.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
-        project_files.check_majority(project, {service.service for service in before if _is_running_node(service)})
+        project_files.check_majority(project, {one.service for one in before if (one.role, one.state) == ("node", "running")})
         return
     if before:
         raise CommandFailed(
             f"--fresh requires that the cluster is removed, but {project.name} still exists.", "Run `votesync down` first."
         )
-    for line in (*project_files.move_aside(project, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}"), *engine.discard(project)):
+    for line in (*project_files.move_aside(project, project_files.timestamp()), *engine.discard(project)):
         say(line)
-
-
-def _is_running_node(service: Observed) -> bool:
-    return service.role == "node" and service.state == "running"
 
 
 def execute_plan(
@@ -137,17 +123,17 @@ def execute_plan(
     try:
         choice.note_engine(project, engine.name)
         started = time.monotonic()
-        engine.prepare(project, say)
+        engine.prepare(project)
         run.deadline += time.monotonic() - started  # building an image is not what --timeout is for
         project_files.note_members(project)
-        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if has_changed(project) else []
+        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if project.has_changed else []
         rolling = disruptive_steps(run, steps)
         clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
         run.carry_out([step for step in steps if step not in (*leaving, *rolling, *clients)])
         if rolling:
             rollback = False  # it would remove the nodes that are up to date, and the majority with them
             roll(run, rolling, wait=wait)
-        if has_changed(project):
+        if project.has_changed:
             rollback = False  # who is a member is decided by the cluster, and what was decided stays
             check: Callable[[], None] = partial(run.check_alive, "node") if wait else lambda: None
             ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]
@@ -172,12 +158,7 @@ def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
     for line in run.engine.discard(run.project, [service]):
         say(line)
     run.carry_out([step for step in leaving if step.service == service])
-    project_files.retire(run.project, service, node, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}")
-
-
-def has_changed(project: ComposeProject) -> bool:
-    """Whether the cluster has, or is to have, other members than it started with."""
-    return "first" in project.settings
+    project_files.retire(run.project, service, node)
 
 
 def _roll_back(run: Rollout, *, alone: bool) -> None:

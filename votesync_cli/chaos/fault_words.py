@@ -5,15 +5,16 @@ Every node gets all requests and applies what concerns it: a delay where message
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
-KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
+FAULT_KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
 EXAMPLES = {
     "partition": "votesync fault partition 0,1/2",
     "cut": "votesync fault cut 0:1",
@@ -31,7 +32,7 @@ LONGEST_DELAY = 60_000.0  # milliseconds that a node holds a message back at mos
 LONGEST_FSYNC = 1000.0  # milliseconds that a node lets an fsync take longer at most
 RATES = (0.01, 10_000.0)  # Mbit/s
 ROLES = ("leader", "follower", "writer", "holder", "minority", "majority", "all")  # holder: the old name of writer
-USUAL_PERCENT = 10.0
+USUAL_SHARE = "10%"
 
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
@@ -39,6 +40,7 @@ _SPREAD = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
 _LINK = re.compile(r"(.+?)(<->|->|→|↔|:)(.+)\Z")
 _SERVICE = re.compile(r"cluster_sync_(\d+)\Z")
 
+T = TypeVar("T")
 Request = dict[str, Any]
 Resolve = Callable[[str], Sequence[int]]  # a role -> the nodes that have it now
 
@@ -63,28 +65,12 @@ def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: Resolve) ->
     Raises: UsageError.
     """
     kind, rest = (words[0], list(words[1:])) if words else ("", [])
-    if kind not in KINDS:
+    if kind not in FAULT_KINDS:
         raise UsageError(
-            f"Unknown fault {kind!r}.", f"Use {', '.join(KINDS)}, list or heal. For example: {EXAMPLES['partition']}"
+            f"Unknown fault {kind!r}.", f"Use {', '.join(FAULT_KINDS)}, list or heal. For example: {EXAMPLES['partition']}"
         )
-    reader = _Reader(kind, tuple(nodes), resolve)
-    match kind:
-        case "partition":
-            return reader.partition(rest)
-        case "cut":
-            return reader.cut(rest)
-        case "delay":
-            return reader.delay(rest)
-        case "rate":
-            return reader.rate(rest)
-        case "skew":
-            return reader.skew(rest)
-        case "fsync":
-            return reader.fsync(rest)
-        case "eio" | "move":
-            return reader.plain(rest)
-        case _:
-            return reader.chance(rest)
+    injection: Injection = getattr(_Reader(kind, tuple(nodes), resolve), kind)(rest)
+    return injection
 
 
 def milliseconds(text: str) -> float | None:
@@ -94,6 +80,8 @@ def milliseconds(text: str) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class _Reader:
+    """Has a method for each kind of fault, which takes the words after it."""
+
     kind: str
     nodes: tuple[int, ...]
     resolve: Resolve
@@ -122,74 +110,73 @@ class _Reader:
 
     def delay(self, words: list[str]) -> Injection:
         """Links and a duration, optionally with a jitter."""
-        amounts = [word for word in words if _delay_of(word) is not None]
-        places = [word for word in words if word not in amounts]
-        amount = _delay_of(amounts[0]) if len(amounts) == 1 else None
-        if amount is None or len(places) > 1:
-            raise self.wrong("a delay takes nodes or a link, and a duration such as 80ms or 80ms±20ms")
-        if not 0 <= amount[0] <= LONGEST_DELAY or amount[1] > LONGEST_DELAY:
+        usage = "a delay takes nodes or a link, and a duration such as 80ms or 80ms±20ms"
+        place, (amount, jitter) = self.split(words, _delay_of, usage)
+        if not 0 <= amount <= LONGEST_DELAY or jitter > LONGEST_DELAY:
             raise self.wrong("a delay takes 0 to 60 s")
-        links, wording, groups = self.links(places[0] if places else "all")
-        more = {"amount": amount[0], "jitter": amount[1]} if amount[1] else {"amount": amount[0]}
-        shown = f"{amount[0]:,.10g} ms" + (f" ± {amount[1]:,.10g} ms" if amount[1] else "")
-        return Injection(self.kind, tuple(link | more for link in links), f"delay {shown} on {wording}", groups)
+        if jitter:
+            return self.on_links(place, f"{amount:,.10g} ms ± {jitter:,.10g} ms", amount=amount, jitter=jitter)
+        return self.on_links(place, f"{amount:,.10g} ms", amount=amount)
 
     def rate(self, words: list[str]) -> Injection:
         """Links and a rate."""
-        amounts = [match for word in words if (match := _RATE.match(word))]
-        places = [word for word in words if not _RATE.match(word)]
-        if len(amounts) != 1 or len(places) > 1:
-            raise self.wrong("this fault takes nodes or a link, and a rate such as 5Mbit or 200kbit")
-        amount = float(amounts[0][1]) * _MEGABITS[amounts[0][2].lower()]
+        place, match = self.split(words, _RATE.match, "this fault takes nodes or a link, and a rate such as 5Mbit or 200kbit")
+        amount = float(match[1]) * _MEGABITS[match[2].lower()]
         if not RATES[0] <= amount <= RATES[1]:
             raise self.wrong("a rate is 10kbit to 10Gbit a second")
-        links, wording, groups = self.links(places[0] if places else "all")
-        requests = tuple(link | {"amount": amount} for link in links)
-        return Injection(self.kind, requests, f"rate {amount:,.10g} Mbit/s on {wording}", groups)
+        return self.on_links(place, f"{amount:,.10g} Mbit/s", amount=amount)
 
-    def chance(self, words: list[str]) -> Injection:
+    def drop(self, words: list[str]) -> Injection:
         """Links and a percentage, each with a default."""
-        amounts = [word for word in words if word.endswith("%")]
-        places = [word for word in words if not word.endswith("%")]
-        if len(amounts) > 1 or len(places) > 1:
-            raise self.wrong(f"{self.kind} takes nodes or a link, and a percentage such as 10%")
-        percent = USUAL_PERCENT
-        if amounts:
-            try:
-                percent = float(amounts[0][:-1])
-            except ValueError:
-                percent = -1.0
-        if not 0 < percent <= 100:
-            raise self.wrong(f"{amounts[0]!r} is not a percentage between 0 and 100")
-        links, wording, groups = self.links(places[0] if places else "all")
-        requests = tuple(link | {"amount": percent} for link in links)
-        return Injection(self.kind, requests, f"{self.kind} {percent:g} % on {wording}", groups)
+        usage = f"{self.kind} takes nodes or a link, and a percentage such as 10%"
+        place, text = self.split(words, lambda word: word if word.endswith("%") else None, usage, USUAL_SHARE)
+        with contextlib.suppress(ValueError):
+            if 0 < (percent := float(text[:-1])) <= 100:
+                return self.on_links(place, f"{percent:g} %", amount=percent)
+        raise self.wrong(f"{text!r} is not a percentage between 0 and 100")
+
+    dup = reorder = drop
 
     def skew(self, words: list[str]) -> Injection:
         """Nodes and a signed duration."""
-        amount = milliseconds(words[1]) if len(words) == 2 else None
-        if amount is None or amount == 0:
+        if len(words) != 2 or not (amount := milliseconds(words[1])):
             raise self.wrong("a skew takes nodes and a clock offset such as +2s or -300ms")
-        group = self.members(words[0])
-        request = {"op": "fault", "kind": "skew", "from": group, "amount": amount}
-        return Injection(self.kind, (request,), f"skew {amount:+,.10g} ms on the clock of {{}}", (group,))
+        return self.on_nodes(words[:1], f"{amount:+,.10g} ms on the clock of {{}}", amount=amount)
 
     def fsync(self, words: list[str]) -> Injection:
         """Nodes and a duration."""
-        amount = milliseconds(words[1]) if len(words) == 2 else None
-        if amount is None or not 0 < amount <= LONGEST_FSYNC:
+        if len(words) != 2 or not 0 < (amount := milliseconds(words[1]) or 0) <= LONGEST_FSYNC:
             raise self.wrong("this fault takes nodes, and how much longer an fsync takes, up to 1 s")
-        group = self.members(words[0])
-        request = {"op": "fault", "kind": "fsync", "from": group, "amount": amount}
-        return Injection(self.kind, (request,), f"fsync +{amount:,.10g} ms on the journal of {{}}", (group,))
+        return self.on_nodes(words[:1], f"+{amount:,.10g} ms on the journal of {{}}", amount=amount)
 
-    def plain(self, words: list[str]) -> Injection:
+    def eio(self, words: list[str]) -> Injection:
         """Nodes."""
+        return self.on_nodes(words, "when {} syncs the shared file")
+
+    def move(self, words: list[str]) -> Injection:
+        """Nodes."""
+        return self.on_nodes(words, "the clients of {}")
+
+    def split(self, words: list[str], read: Callable[[str], T | None], usage: str, default: T | None = None) -> tuple[str, T]:
+        """The links, all by default, and the one amount that `read` finds, in any order."""
+        amounts = [amount for word in words if (amount := read(word))] or ([default] if default else [])
+        places = [word for word in words if not read(word)] or ["all"]
+        if len(amounts) != 1 or len(places) != 1:
+            raise self.wrong(usage)
+        return places[0], amounts[0]
+
+    def on_links(self, text: str, how_much: str, **amounts: float) -> Injection:
+        """A fault of links."""
+        links, wording, groups = self.links(text)
+        return Injection(self.kind, tuple(link | amounts for link in links), f"{self.kind} {how_much} on {wording}", groups)
+
+    def on_nodes(self, words: list[str], wording: str, **amounts: float) -> Injection:
+        """A fault inside nodes."""
         if len(words) != 1:
             raise self.wrong("this fault takes nodes")
         group = self.members(words[0])
-        wording = {"eio": "eio when {} syncs the shared file", "move": "move the clients of {}"}[self.kind]
-        return Injection(self.kind, ({"op": "fault", "kind": self.kind, "from": group},), wording, (group,))
+        request = {"op": "fault", "kind": self.kind, "from": group, **amounts}
+        return Injection(self.kind, (request,), f"{self.kind} {wording}", (group,))
 
     def links(self, text: str) -> tuple[list[Request], str, tuple[Sequence[int], ...]]:
         """`1:3` and `1->3` one way, `1<->3` both ways, `1` every link of node 1, `all` every link."""

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from node_runtime.net.kept_faults import FAULTS, forget
-from votesync_cli.chaos.fault_words import KINDS, Injection, Request, parse_fault
+from votesync_cli.chaos.fault_words import FAULT_KINDS, Injection, Request, parse_fault
 from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.node_status import ask_node, ask_nodes, why_silent
+from votesync_cli.engines.node_status import ask_node, ask_nodes, observe_nodes, why_silent
 from votesync_cli.engines.polling import each
-from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer, Part, Table
 from votesync_cli.votes.faults import FaultRule, end_text, merged_by_node
 
-PATIENCE = 2.0  # seconds that a node may take to respond
+T = TypeVar("T")
+
+ANSWER_WITHIN = 2.0  # seconds that a node may take to respond
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +90,7 @@ def _sides(partition: Injection, titles: Mapping[int, str], down: set[int]) -> I
 
 
 def ask_each(
-    engine: Engine, project: ComposeProject, requests: Sequence[Request], timeout: float = PATIENCE, *, anew: bool = False
+    engine: Engine, project: ComposeProject, requests: Sequence[Request], *, anew: bool = False
 ) -> tuple[tuple[int, ...], dict[str, str]]:
     """Send all requests to every running node: which nodes they concern, and why others were not reached.
 
@@ -96,28 +98,19 @@ def ask_each(
 
     Raises: CommandFailed where a node refuses.
     """
-    running, unreached = _running(engine, project)
-    if anew:
-        _forget(project, unreached, {"cut"})
     everyone = {node.id for node in project.nodes}
 
     def ask(name: str) -> list[dict[str, Any]]:
         old = [rule for rule in _rules(engine, project, name) if _parts(rule, everyone)] if anew else []
         heal = [{"op": "heal", "id": rule["id"]} for rule in old]
-        return [ask_node(engine, project, name, dict(request), timeout) for request in (*requests, *heal)]
+        return [ask_node(engine, project, name, dict(request), ANSWER_WITHIN) for request in (*requests, *heal)]
 
-    answers = each(list(running), ask)
-    applied = []
-    for name, answer in answers.items():
-        if isinstance(answer, VotesyncError):
-            unreached[name] = answer.message
-            continue
-        for reply in answer:
-            if reply.get("ok") is not True:
-                raise CommandFailed(f"{name} refused: {reply.get('error')}", "See `votesync fault --help`.")
-        if any(reply.get("applied") or reply.get("healed") for reply in answer):
-            applied.append(running[name])
-    return tuple(sorted(applied)), unreached
+    answers, unreached = _ask_running(engine, project, ask, {"cut"} if anew else None)
+    replies = [(node, reply) for node, answer in answers.items() for reply in answer]
+    for node, reply in replies:
+        if reply.get("ok") is not True:
+            raise CommandFailed(f"{project.find(str(node)).name} refused: {reply.get('error')}", "See `votesync fault --help`.")
+    return tuple(sorted({node for node, reply in replies if reply.get("applied") or reply.get("healed")})), unreached
 
 
 def _parts(rule: Mapping[str, Any], everyone: set[int]) -> bool:
@@ -127,16 +120,14 @@ def _parts(rule: Mapping[str, Any], everyone: set[int]) -> bool:
 
 def _rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
     """The active faults of a node, as it reports them."""
-    rules = ask_node(engine, project, name, {"op": "faults"}, PATIENCE).get("faults")
+    rules = ask_node(engine, project, name, {"op": "faults"}, ANSWER_WITHIN).get("faults")
     return [rule for rule in rules if isinstance(rule, dict)] if isinstance(rules, list) else []
 
 
 def active_faults(engine: Engine, project: ComposeProject) -> Answer:
     """The active faults of all nodes."""
-    running, unreached = _running(engine, project)
-    answers = each(list(running), lambda name: _rules(engine, project, name))
-    unreached |= {name: answer.message for name, answer in answers.items() if isinstance(answer, VotesyncError)}
-    rules = [(running[name], rule) for name, answer in answers.items() if isinstance(answer, list) for rule in answer]
+    answers, unreached = _ask_running(engine, project, lambda name: _rules(engine, project, name))
+    rules = [(node, rule) for node, answer in answers.items() for rule in answer]
     page: list[Part] = [fault_table(rules) if rules else "No active faults.", *_skipped(project, unreached)]
     return Answer(page, [{"node": node, **rule} for node, rule in rules])
 
@@ -159,31 +150,20 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
 
     Raises: UsageError for an unknown kind.
     """
-    if unknown := [kind for kind in kinds if kind not in KINDS]:
-        raise UsageError(f"Unknown fault {unknown[0]!r}.", f"Use {', '.join(KINDS)}, or omit it to heal all faults.")
+    if unknown := [kind for kind in kinds if kind not in FAULT_KINDS]:
+        raise UsageError(f"Unknown fault {unknown[0]!r}.", f"Use {', '.join(FAULT_KINDS)}, or omit it to heal all faults.")
     wanted = {"cut" if kind == "partition" else kind for kind in kinds}
-    running, unreached = _running(engine, project)
-    _forget(project, unreached, wanted)
 
     def ask(name: str) -> bool:
         numbers = [rule["id"] for rule in _rules(engine, project, name) if rule["kind"] in wanted] if wanted else [None]
-        replies = [ask_node(engine, project, name, {"op": "heal", "id": number}, PATIENCE) for number in numbers]
+        replies = [ask_node(engine, project, name, {"op": "heal", "id": number}, ANSWER_WITHIN) for number in numbers]
         return any(reply.get("healed") for reply in replies)
 
-    answers = each(list(running), ask)
-    unreached |= {name: answer.message for name, answer in answers.items() if isinstance(answer, VotesyncError)}
-    healed = tuple(sorted(running[name] for name, answer in answers.items() if isinstance(answer, bool)))
-    changed = any(answer is True for answer in answers.values())
+    answers, unreached = _ask_running(engine, project, ask, wanted)
+    healed, changed = tuple(answers), any(answers.values())
     text = f"healed {', '.join(kinds) or 'all faults'}" if changed else "nothing to heal"
     sentence = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
     return FaultDone(text, healed, unreached, (sentence, *_skipped(project, unreached)), changed=changed)
-
-
-def _forget(project: ComposeProject, names: Collection[str], kinds: Collection[str]) -> None:
-    """Heal nodes that are down, as they would come back with their faults; `kinds`: only these, if any are named."""
-    for node in project.nodes:
-        if node.name in names and node.data_dir is not None:
-            forget(f"{node.data_dir}/{FAULTS}", kinds)
 
 
 def _skipped(project: ComposeProject, unreached: Mapping[str, str]) -> Iterator[str]:
@@ -210,7 +190,8 @@ def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
 
     A minority is as many followers as may fail; the majority are the others.
     """
-    leader = leading(nodes)
+    claims = [node for node in nodes if node.get("role") == "leader"]
+    leader = max(claims, key=lambda node: int(node.get("term", 0)), default=None)
     ranked = sorted((node.node for node in nodes), key=lambda node: leader is None or node != leader.node)
     quorum = len(nodes) // 2 + 1
     match role:
@@ -220,9 +201,9 @@ def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
             return sorted(ranked[:quorum])
         case "minority":
             return sorted(ranked[quorum:])
-    if leader is None or leader.status is None:
+    if leader is None:
         return []
-    match role, leader.status.get("holder"):
+    match role, leader.get("holder"):
         case "follower", _:
             return [node.node for node in nodes if node.status is not None and node is not leader][:1]
         case "writer" | "holder", {"writer": int(writer)}:
@@ -231,21 +212,22 @@ def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
             return [leader.node]
 
 
-def leading(nodes: Sequence[NodeStatus]) -> NodeStatus | None:
-    """Of the nodes that claim to lead, the one with the highest term."""
-    claims = [node for node in nodes if node.status is not None and node.status.get("role") == "leader"]
-    return max(claims, key=lambda node: int((node.status or {}).get("term", 0)), default=None)
+def _ask_running(
+    engine: Engine, project: ComposeProject, ask: Callable[[str], T], healed: Collection[str] | None = None
+) -> tuple[dict[int, T], dict[str, str]]:
+    """The answers of the running nodes by id, and why the others have none by service.
 
-
-def _running(engine: Engine, project: ComposeProject) -> tuple[dict[str, int], dict[str, str]]:
-    """Running node services -> id, and the others -> why they are skipped."""
-    states = {service.service: service.state for service in engine.observe(project) if service.role == "node"}
-    if project.links is not None:
-        states = dict.fromkeys(states, "running")  # the links to a node can be disturbed even while it is down
-    if not states:
-        raise CommandFailed(
-            f"Project {project.name} has no nodes on the {engine.name} engine.", "Start them with `votesync up`."
-        )
-    running = {node.name: node.id for node in project.nodes if states.get(node.name) == "running"}
-    rest = [node.name for node in project.nodes if node.name not in running]
-    return running, {name: f"{why_silent(states.get(name, 'absent'))}." for name in rest}
+    Nodes that are down would come back with their faults, so they forget the kinds that are `healed`; empty: all.
+    """
+    # The links to a node can be disturbed even while it is down.
+    down = {
+        node.service: f"{why_silent(node.state)}."
+        for node in observe_nodes(engine, project)
+        if node.state == "absent" or (node.state != "running" and project.links is None)
+    }
+    for node in project.nodes:
+        if healed is not None and node.name in down and node.data_dir is not None:
+            forget(f"{node.data_dir}/{FAULTS}", healed)
+    answers, errors = each((node.name for node in project.nodes if node.name not in down), ask)
+    unreached = down | {name: error.message for name, error in errors.items()}
+    return {project.service(name).id: answer for name, answer in answers.items()}, unreached

@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import json
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,19 +14,17 @@ from node_runtime.client.history import now_mono, read_events
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import each
+from votesync_cli.engines.polling import each, wait_until
 from votesync_cli.engines.readiness import obstacles
-from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.votes.events import Event, Leader, LogReader, Start, Timeout
 from votesync_cli.votes.recording import onto_axis
 from votesync_cli.votes.wording import phrase
 
-_TOLD = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
-_ALSO = frozenset({"ts", "mono", "node", "event"})
-_POLL = 0.25
+_TURNING_POINTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
+_COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
 
 
 @dataclass(slots=True)
@@ -89,17 +87,15 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
     running = {
         service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
     }
-    if not _until(lambda: not obstacles(ask_nodes(engine, project, 2.0)), deadline):
+    if not wait_until(lambda: not obstacles(ask_nodes(engine, project, 2.0)), limit):
         lacks = ", ".join(map(str, obstacles(ask_nodes(engine, project, 2.0))))
         wrong.append(f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {lacks}")
     else:
         size = written()
-        if running and not _until(lambda: written() > size or not load.is_waiting(), deadline):
+        if running and not wait_until(lambda: written() > size or not load.is_waiting(), deadline - time.monotonic()):
             wrong.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
-    errors = each(sorted(running), lambda name: engine.stop(project, name, 10.0))
-    wrong += [
-        f"{name} could not be stopped: {error.message}" for name, error in errors.items() if isinstance(error, VotesyncError)
-    ]
+    _, errors = each(sorted(running), lambda name: engine.stop(project, name, 10.0))
+    wrong += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
 
     def agreed() -> bool:
         answers = [status for status in statuses().values() if status is not None]
@@ -108,7 +104,7 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
         points = {(status["decided"], status["written"], status["queue"]) for status in answers}
         return len(answers) == len(project.nodes) and points == {(answers[0]["decided"], written(), 0)}
 
-    if not _until(agreed, deadline + limit):
+    if not wait_until(agreed, deadline + limit - time.monotonic()):
         wrong.append(f"the nodes did not converge on the same round and file size with empty queues ({how_far(statuses())})")
     return wrong
 
@@ -153,10 +149,10 @@ def timeline_rows(
         if not outcome.skipped:
             yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
             yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
-    yield from (TimelineRow(e.ts, f"node {e.node}", f"{phrase(e)} (term {e.term})") for e in logs if e.kind in _TOLD)
+    yield from (TimelineRow(e.ts, f"node {e.node}", f"{phrase(e)} (term {e.term})") for e in logs if e.kind in _TURNING_POINTS)
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):
-            details = {name: value for name, value in vote.items() if name not in _ALSO}
+            details = {name: value for name, value in vote.items() if name not in _COMMON_FIELDS}
             yield TimelineRow(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(details)[:160]}")
 
 
@@ -169,12 +165,3 @@ def evidence_against(report: Report) -> list[Mapping[str, Any]]:
 def unchecked(report: Report) -> list[str]:
     """The rules without any evidence. That a few rounds lack some is normal: a killed node loses its last log lines."""
     return [verdict.rule for verdict in report.verdicts if verdict.status is Status.NOT_CHECKED and not verdict.detail]
-
-
-def _until(condition: Callable[[], bool], deadline: float) -> bool:
-    while True:
-        if condition():
-            return True
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(_POLL)

@@ -11,17 +11,24 @@ from random import Random
 from typing import Any
 
 from node_runtime.net.faults import INNER_KINDS
-from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
-from votesync_cli.chaos.fault_words import Request
+from votesync_cli.chaos.fault_words import FAULT_KINDS, Request
 from votesync_cli.result import Table
 
 NODE_KINDS = ("kill", "pause", "stop")
-KINDS = (*NODE_KINDS, "client", *FAULT_KINDS)
-ROLES = ("leader", "holder")
+CHAOS_KINDS = (*NODE_KINDS, "client", *FAULT_KINDS)
+TARGET_ROLES = ("leader", "holder")
 _TARGETS = ("one", "one", "leader", "leader", "holder", "holder", "minority", "minority", "majority", "all")
 _FIRST = 0.5  # seconds before the first fault
 _GAP = (0.2, 2.0)  # seconds between the starts of two faults: with the lengths below about two are active at a time
 _LENGTH = (0.5, 4.0)
+_CHANCES = ("drop", "dup", "reorder")
+_AMOUNTS: Mapping[str, Sequence[float]] = {
+    "delay": (5, 30, 100, 400),
+    "rate": (0.1, 0.5, 2, 10),
+    "fsync": (5, 50, 200, 500),
+    "skew": (-3_600_000, -2000, -200, 200, 2000, 3_600_000),
+    **dict.fromkeys(_CHANCES, (2, 10, 30, 60)),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,21 +53,15 @@ class PlannedFault:
     @property
     def text(self) -> str:
         """The fault in words."""
-        match self.kind:
-            case "delay":
-                return f"delay {self.target} {self.amount:g} ± {self.jitter:g} ms"
-            case "rate":
-                return f"rate {self.target} {self.amount:g} Mbit/s"
-            case "skew":
-                return f"skew {self.target} {self.amount / 1000:+g} s"
-            case "fsync":
-                return f"fsync {self.target} +{self.amount:g} ms"
-            case "drop" | "dup" | "reorder":
-                return f"{self.kind} {self.target} {self.amount:g} %"
-            case "cut":
-                return f"cut {self.target} ({self.way})"
-            case _:
-                return f"{self.kind} {self.target}"
+        detail = {
+            "delay": f" {self.amount:g} ± {self.jitter:g} ms",
+            "rate": f" {self.amount:g} Mbit/s",
+            "skew": f" {self.amount / 1000:+g} s",
+            "fsync": f" +{self.amount:g} ms",
+            "cut": f" ({self.way})",
+            **dict.fromkeys(_CHANCES, f" {self.amount:g} %"),
+        }
+        return f"{self.kind} {self.target}{detail.get(self.kind, '')}"
 
     def to_json(self) -> dict[str, Any]:
         """For the record of a run."""
@@ -70,21 +71,19 @@ class PlannedFault:
 def draw(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:
     """Draw the plan of a run; every fault has ended when the time is over."""
     dice = Random(f"votesync chaos {seed}")
-    decks = _Deck(dice, kinds), _Deck(dice, _TARGETS)
+    decks = zip(_deck(dice, kinds), _deck(dice, _TARGETS), strict=True)
     steps: list[PlannedFault] = []
     at = min(_FIRST, seconds / 4)
     while at < seconds - 0.3:
         lasts = min(dice.uniform(*_LENGTH), seconds - at)
-        steps.append(
-            _step(dice, len(steps) + 1, round(at, 2), round(lasts, 2), decks[0].take(), decks[1].take(), nodes, clients)
-        )
+        steps.append(_step(dice, len(steps) + 1, round(at, 2), round(lasts, 2), *next(decks), nodes, clients))
         at += dice.uniform(*_GAP)
     return tuple(steps)
 
 
 def without_roles(steps: Sequence[PlannedFault]) -> tuple[PlannedFault, ...]:
     """The same plan for nodes that do not say who leads: any node in the place of a leader."""
-    return tuple(replace(step, target="one") if step.target in ROLES else step for step in steps)
+    return tuple(replace(step, target="one") if step.target in TARGET_ROLES else step for step in steps)
 
 
 def schedule(steps: Sequence[PlannedFault]) -> Table:
@@ -95,18 +94,10 @@ def schedule(steps: Sequence[PlannedFault]) -> Table:
 
 def victims(step: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[int, ...]:
     """The nodes (or clients) that the target selects, out of `count`; none if no node has the role now."""
-    minority = max(1, (count - 1) // 2)
-    match step.target:
-        case "leader" | "holder":
-            return (roles[step.target],) if step.target in roles else ()
-        case "one":
-            return step.order[:1]
-        case "minority":
-            return tuple(sorted(step.order[:minority]))
-        case "majority":
-            return tuple(sorted(step.order[: count // 2 + 1]))
-        case _:
-            return tuple(sorted(step.order))
+    if step.target in TARGET_ROLES:
+        return (roles[step.target],) if step.target in roles else ()
+    many = {"one": 1, "minority": max(1, (count - 1) // 2), "majority": count // 2 + 1}.get(step.target)
+    return tuple(sorted(step.order[:many]))
 
 
 def requests(step: PlannedFault, targets: Sequence[int], nodes: Sequence[int]) -> list[Request]:
@@ -128,42 +119,22 @@ def requests(step: PlannedFault, targets: Sequence[int], nodes: Sequence[int]) -
     return [back] if step.way == "in" else [out, back]
 
 
-class _Deck:
-    """Deals every card once before any comes again."""
-
-    def __init__(self, dice: Random, cards: Sequence[str]) -> None:
-        self._dice = dice
-        self._cards = list(cards)
-        self._left: list[str] = []
-
-    def take(self) -> str:
-        """The next card."""
-        if not self._left:
-            self._left = list(self._cards)
-            self._dice.shuffle(self._left)
-        return self._left.pop()
+def _deck(dice: Random, cards: Sequence[str]) -> Iterator[str]:
+    """Deal every card once before any comes again."""
+    while True:
+        shuffled = list(cards)
+        dice.shuffle(shuffled)
+        yield from reversed(shuffled)
 
 
 def _step(dice: Random, number: int, at: float, lasts: float, kind: str, target: str, nodes: int, clients: int) -> PlannedFault:
     order = list(range(clients if kind == "client" else nodes))
     dice.shuffle(order)
-    if kind == "client" and target in ROLES:
+    if kind == "client" and target in TARGET_ROLES:
         target = "one"
-    amount, jitter, way = 0.0, 0.0, "both"
-    match kind:
-        case "delay":
-            amount = float(dice.choice((5, 30, 100, 400)))
-            jitter = round(amount * dice.choice((0.1, 0.5, 1.0)), 1)
-        case "drop" | "dup" | "reorder":
-            amount = float(dice.choice((2, 10, 30, 60)))
-        case "rate":
-            amount = dice.choice((0.1, 0.5, 2.0, 10.0))
-        case "fsync":
-            amount = float(dice.choice((5, 50, 200, 500)))
-        case "skew":
-            amount = float(dice.choice((-3_600_000, -2000, -200, 200, 2000, 3_600_000)))
-        case "cut":
-            way = dice.choice(("out", "in", "both"))
+    amount = float(dice.choice(_AMOUNTS[kind])) if kind in _AMOUNTS else 0.0
+    jitter = round(amount * dice.choice((0.1, 0.5, 1.0)), 1) if kind == "delay" else 0.0
+    way = dice.choice(("out", "in", "both")) if kind == "cut" else "both"
     return PlannedFault(number, at, lasts, kind, target, tuple(order), dice.randrange(2**32), amount, jitter, way)
 
 

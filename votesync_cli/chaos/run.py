@@ -8,33 +8,25 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
-from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
+from votesync_cli.chaos.fault_words import FAULT_KINDS
 from votesync_cli.chaos.inject import ask_each, having
-from votesync_cli.chaos.plan import ROLES, PlannedFault, requests, starts_and_ends, victims
+from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, requests, starts_and_ends, victims
 from votesync_cli.chaos.results import Outcome
 from votesync_cli.engines.base import ENDED, Engine
 from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import each
+from votesync_cli.engines.polling import each, ticks
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject, Service
 from votesync_cli.project.project_files import give
+from votesync_cli.project.services import ComposeProject, Service
 
 _LOOK_EVERY = 3.0  # seconds between two checks for services that have ended
 _PERSIST = 10.0  # seconds for which restarting nodes is retried in the end
-
-
-@dataclass(slots=True)
-class _Active:
-    """A fault that has begun and not ended."""
-
-    targets: tuple[Service, ...]
-    begun: float
-    mono: int
 
 
 @dataclass(slots=True)
@@ -53,7 +45,7 @@ class ChaosRun:
     ended_alone: dict[str, str] = field(default_factory=dict)
     not_started: dict[str, str] = field(default_factory=dict)
     _down: dict[str, str] = field(default_factory=dict)  # service -> the verb that brings it back
-    _active: dict[int, _Active] = field(default_factory=dict)
+    _active: dict[int, tuple[tuple[Service, ...], float, int]] = field(default_factory=dict)  # its targets, and when it began
 
     def carry_out(self) -> None:
         """Inject all faults at their times. All are undone even after Ctrl-C, a `timeout` or a closed terminal.
@@ -83,14 +75,11 @@ class ChaosRun:
 
     def undo(self) -> None:
         """Heal all links, unpause and restart what this run stopped; report what cannot be undone."""
-        deadline = time.monotonic() + _PERSIST
-        while self._down:
+        for _ in ticks(_PERSIST, 0.5):
             for name, verb in list(self._down.items()):
                 self._bring_back(name, verb)
-            if time.monotonic() > deadline:
+            if not self._down:
                 break
-            if self._down:
-                time.sleep(0.5)
         for number in list(self._active):
             self._close(number)
         try:
@@ -104,10 +93,10 @@ class ChaosRun:
         try:
             targets = self._choose(fault)
             if not targets:
-                why = f"there is no {fault.target} right now" if fault.target in ROLES else "the target is already down"
+                why = f"there is no {fault.target} right now" if fault.target in TARGET_ROLES else "the target is already down"
                 self._skip(fault, why)
                 return
-            self._active[fault.number] = _Active(targets, time.time(), now_mono())
+            self._active[fault.number] = targets, time.time(), now_mono()
             self._inject(fault, targets)
         except VotesyncError as error:
             self._active.pop(fault.number, None)
@@ -119,41 +108,31 @@ class ChaosRun:
         services, roles = self.project.nodes, dict[str, int]()
         if fault.kind == "client":
             services = self.project.clients
-        elif fault.target in ROLES:
+        elif fault.target in TARGET_ROLES:
             holders = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
             roles = {fault.target: holders[0]} if holders else {}
         targets = (services[place] for place in victims(fault, roles, len(services)))
         return tuple(service for service in targets if service.name not in self._down)
 
     def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> None:
+        """Hit all targets at the same time. Raises: VotesyncError where none of them could be hit."""
         engine, project = self.engine, self.project
+        if fault.kind in FAULT_KINDS:
+            ask_each(engine, project, requests(fault, [service.id for service in targets], [node.id for node in project.nodes]))
+            return
+        ways: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         names = [service.name for service in targets]
-        match fault.kind:
-            case "kill" | "client":
-                self._stop(names, "start", lambda name: engine.kill(project, name))
-            case "pause":
-                self._stop(names, "unpause", lambda name: engine.pause(project, name))
-            case "stop":
-                self._stop(names, "start", lambda name: engine.stop(project, name, 5.0))
-            case _:
-                nodes = [node.id for node in project.nodes]
-                ask_each(engine, project, requests(fault, [service.id for service in targets], nodes))
-
-    def _stop(self, names: Sequence[str], back: str, stop: Callable[[str], None]) -> None:
-        """Stop these at the same time. A service whose stop failed may still be down, so it is restarted too.
-
-        Raises: VotesyncError where none of them could be stopped.
-        """
-        self._down |= dict.fromkeys(names, back)
-        errors = [answer for answer in each(names, stop).values() if isinstance(answer, VotesyncError)]
-        if len(errors) == len(names):
-            raise errors[0]
+        self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")  # even where stopping seems to fail
+        stopped, errors = each(names, partial(ways.get(fault.kind, engine.kill), project))
+        if not stopped:
+            raise errors[names[0]]
 
     def _end(self, fault: PlannedFault) -> None:
         if fault.number not in self._active:
             return
         if fault.kind not in FAULT_KINDS:
-            down = [service.name for service in self._active[fault.number].targets if service.name in self._down]
+            targets, _, _ = self._active[fault.number]
+            down = [service.name for service in targets if service.name in self._down]
             each(down, lambda name: self._bring_back(name, self._down[name]))
         self._close(fault.number)
 
@@ -170,9 +149,9 @@ class ChaosRun:
         self._down.pop(name, None)
 
     def _close(self, number: int) -> None:
-        active, fault = self._active.pop(number), self.plan[number - 1]
-        nodes = tuple(service.id for service in active.targets)
-        self._note(Outcome(number, fault.text, nodes, active.begun, time.time(), (active.mono, now_mono())))
+        targets, begun, mono = self._active.pop(number)
+        nodes = tuple(service.id for service in targets)
+        self._note(Outcome(number, self.plan[number - 1].text, nodes, begun, time.time(), (mono, now_mono())))
 
     def _skip(self, fault: PlannedFault, why: str) -> None:
         now, mono = time.time(), now_mono()

@@ -21,8 +21,8 @@ from votesync_cli.engines.base import Observed
 from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.errors import CommandFailed
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.project.project_files import HISTORY, unusable
+from votesync_cli.project.project_files import HISTORY, using
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer, File
 
 HostOption = Annotated[
@@ -31,8 +31,6 @@ HostOption = Annotated[
         "--host", metavar="NAME", help="Name or address of this machine for others; default: its address in the network."
     ),
 ]
-
-
 HereOption = Annotated[
     bool, typer.Option("--here", help="For programs on this machine: also say where the shared file and the histories are.")
 ]
@@ -59,13 +57,11 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
         say("These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0")
     authority = token = None
     if project.is_secured:
-        from votesync_cli.project.authority import open_authority
+        from votesync_cli.project.authority import authority_of
 
-        keys = open_authority(project.state_dir, project.cluster)
-        try:
+        keys = authority_of(project)
+        with using(keys.ca.parent):
             authority, token = keys.ca.read_text("ascii"), keys.token.read_text("ascii").strip()
-        except OSError as error:
-            raise unusable(keys.ca.parent, error) from None
         _guard_output()
     facts = {"cluster": project.cluster, "nodes": nodes, "authority": authority, "token": token}
     if here and engine.name not in choice.ELSEWHERE:

@@ -17,9 +17,9 @@ from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli import completions
 from votesync_cli.actions.start import start_cluster
 from votesync_cli.chaos import judge
-from votesync_cli.chaos.fault_words import KINDS as FAULT_KINDS
-from votesync_cli.chaos.inject import PATIENCE, takes_faults
-from votesync_cli.chaos.plan import KINDS, PlannedFault, draw, schedule, without_roles
+from votesync_cli.chaos.fault_words import FAULT_KINDS
+from votesync_cli.chaos.inject import ANSWER_WITHIN, takes_faults
+from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw, schedule, without_roles
 from votesync_cli.chaos.results import ChaosResult, doubts_of, time_line
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.common import Common
@@ -30,7 +30,7 @@ from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.flags import ClusterOptions, duration
 from votesync_cli.progress import say
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer, Part, plural
 from votesync_cli.runs import recorder
 from votesync_cli.runs.case import Case
@@ -38,11 +38,14 @@ from votesync_cli.verify.check import check
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
-ForOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration, help="How long to inject faults.")]
+LengthOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration, help="How long to inject faults.")]
 KindsOption = Annotated[
     str | None,
     typer.Option(
-        "--kinds", metavar="A,B,…", help=f"Inject only these: {', '.join(KINDS)}.", autocompletion=completions.listed(*KINDS)
+        "--kinds",
+        metavar="A,B,…",
+        help=f"Inject only these: {', '.join(CHAOS_KINDS)}.",
+        autocompletion=completions.listed(*CHAOS_KINDS),
     ),
 ]
 NodesOption = Annotated[
@@ -59,7 +62,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the sc
 def chaos(
     common: Common,
     seed: SeedOption = None,
-    for_: ForOption = 60.0,
+    for_: LengthOption = 60.0,
     kinds: KindsOption = None,
     nodes: NodesOption = None,
     drain: DrainOption = 60.0,
@@ -87,16 +90,18 @@ def chaos(
     with open_engine(common, project) as engine:
         if project.links is not None:
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in INNER_KINDS)  # no access
+            if not fault_kinds:
+                raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
         steps = draw(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
-        if not any("role" in (node.status or {}) for node in ask_nodes(engine, project, PATIENCE)):
+        if not any("role" in (node.status or {}) for node in ask_nodes(engine, project, ANSWER_WITHIN)):
             steps = without_roles(steps)
         return _run(engine, project, steps, seed, for_, drain)
 
 
 def _kinds(text: str | None) -> tuple[str, ...]:
-    kinds = tuple(dict.fromkeys(part.strip() for part in text.split(","))) if text is not None else KINDS
-    if not set(kinds) <= set(KINDS):
-        raise UsageError(f"--kinds cannot be {text!r}.", f"It must be a list of {', '.join(KINDS)}.")
+    kinds = tuple(dict.fromkeys(part.strip() for part in text.split(","))) if text is not None else CHAOS_KINDS
+    if not set(kinds) <= set(CHAOS_KINDS):
+        raise UsageError(f"--kinds cannot be {text!r}.", f"It must be a list of {', '.join(CHAOS_KINDS)}.")
     return kinds
 
 
@@ -110,8 +115,9 @@ def _started(common: Common, nodes: int | None) -> ComposeProject:
                     raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
                 refuse_half(project, services)
                 return project
-    start_cluster(common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True))
-    project = read_project(common)
+    project = start_cluster(
+        common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True)
+    ).project
     say(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project
 
@@ -141,7 +147,7 @@ def _run(
     say("All faults are healed. Waiting for the nodes to write everything.")
     undrained = judge.drain(engine, project, load, patience)
     say("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
-    case = Case.live(project, engine, patience=PATIENCE)
+    case = Case.live(project, engine, patience=ANSWER_WITHIN)
     report = _verified(case)
     logs = judge.vote_events(case.logs.by_node(), since)
     wrong = [*run.ended_alone.values(), *(() if run.not_started else undrained)]
@@ -173,7 +179,6 @@ def _verified(case: Case) -> Report:
 def _record(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
     """Create the directory for the schedule and the verdict."""
     record = project.state_dir / "chaos" / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
-    project_files.make_directory(record)
     _write(record / "schedule.jsonl", [step.to_json() for step in steps])
     recorder.note_chaos(project, record)
     return record

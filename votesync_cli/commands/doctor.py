@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -16,8 +14,8 @@ from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.context import compose_file, read_project
 from votesync_cli.engines.local.ports import is_free
-from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.errors import VotesyncError, importing
+from votesync_cli.programs import output_of
 from votesync_cli.project import project_files
 from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.result import Answer, Table, plural
@@ -32,7 +30,7 @@ class Check:
 
     name: str
     ok: bool
-    found: str
+    found: str  # a field of --json
     mend: str = ""
     needed: bool = True
 
@@ -93,12 +91,8 @@ def _docker(common: Common) -> Check:
 
 def _compose() -> Check:
     for command in ("docker compose", "docker-compose"):
-        try:
-            done = subprocess.run([*command.split(), "version", "--short"], capture_output=True, timeout=10, check=False)
-        except (OSError, subprocess.TimeoutExpired):
-            continue
-        if done.returncode == 0:
-            return Check("compose", True, f"{command} {done.stdout.decode(errors='replace').strip()}", needed=False)
+        if version := output_of([*command.split(), "version", "--short"], 10):
+            return Check("compose", True, f"{command} {version}", needed=False)
     install = "sudo apt install docker-compose-plugin (or docker-compose)"
     mend = f"{install if platform.name() in {'Linux', 'WSL'} else 'Docker Desktop has it'}. votesync works without it."
     return Check("compose", False, "neither docker compose nor docker-compose is installed", mend, needed=False)
@@ -130,18 +124,17 @@ def _ports() -> Check:
 
 def _hosts() -> list[Check]:
     """Each host of the swarm, and what the others and this machine cannot reach there."""
-    from votesync_cli.engines.swarm.engine import SwarmEngine
-    from votesync_cli.engines.swarm.examine import examine
+    with importing():
+        from votesync_cli.engines.swarm.examine import examine
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     mend = "Open the port in the firewalls between these hosts: docs/HOSTS.md lists all that are needed."
     try:
-        with contextlib.closing(SwarmEngine.connect(choice.MANAGER_ANSWERS_WITHIN)) as engine:
-            findings = examine(engine, image, say)
+        hosts = examine(image)
     except VotesyncError as error:
         return [Check("swarm", False, error.message, error.hint)]
     good = "reached by this machine and by all hosts"
-    return [Check(f"host {one.host.name}", not one.problems, "; ".join(one.problems) or good, mend) for one in findings]
+    return [Check(f"host {name}", not problems, "; ".join(problems) or good, mend) for name, problems in hosts.items()]
 
 
 def _file(common: Common) -> Check:

@@ -13,18 +13,18 @@ from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.engines.context import open_engine, read_or_bare
 from votesync_cli.engines.polling import each
-from votesync_cli.errors import VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Said, plural
 from votesync_cli.runs import recorder
 
-VolumesOption = Annotated[bool, typer.Option("-v", "--volumes", help="Also remove the nodes' journals.")]
-KeepOption = Annotated[bool, typer.Option("--keep/--no-keep", help="Record the run under .votesync/runs.")]
 
-
-def down(common: Common, volumes: VolumesOption = False, keep: KeepOption = True) -> Said:
+def down(
+    common: Common,
+    volumes: Annotated[bool, typer.Option("-v", "--volumes", help="Also remove the nodes' journals.")] = False,
+    keep: Annotated[bool, typer.Option("--keep/--no-keep", help="Record the run under .votesync/runs.")] = True,
+) -> Said:
     """Stop and remove the cluster. Keeps output.txt and the journals, and records the run: see `votesync runs`.
 
     Examples:
@@ -51,7 +51,7 @@ def down(common: Common, volumes: VolumesOption = False, keep: KeepOption = True
             recorder.drop(project, engine.name)
     if volumes:
         project_files.forget_members(project)
-        _forget_marks(project)
+        project_files.forget_marks(project)
     text = f"{project.name}: removed {plural(len(removed), 'service')}." if removed else f"{project.name}: nothing to remove."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
@@ -71,21 +71,9 @@ def stop_all(engine: Engine, project: ComposeProject, there: Sequence[Observed],
     for role in ("client", "node"):
         running = [observed for observed in there if observed.role == role and observed.state in {"running", "restarting"}]
         names = [observed.service for observed in running if not observed.problem]  # the others cannot be reached, only removed
-        answers = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
-        failed = next((answer for answer in answers.values() if isinstance(answer, VotesyncError)), None)
-        if failed is not None and is_last_try:
-            raise failed
-        if failed is not None:
+        _, errors = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
+        if errors and is_last_try:
+            raise next(iter(errors.values()))
+        if errors:
             stop_all(engine, project, engine.observe(project), is_last_try=True)
             return
-
-
-def _forget_marks(project: ComposeProject) -> None:
-    """Without journals and without a shared file to protect, the marks would only prevent a new start."""
-    output = project.output if project.services else None
-    if output is not None and (not output.exists() or output.stat().st_size == 0):
-        marks = project.shared_dir / project_files.MARKS / project.cluster
-        with contextlib.suppress(OSError):
-            for mark in marks.iterdir():
-                mark.unlink()
-            marks.rmdir()

@@ -6,7 +6,6 @@ fault itself when its time is over.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -15,7 +14,7 @@ import typer
 from votesync_cli import completions
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
-from votesync_cli.chaos.fault_words import KINDS
+from votesync_cli.chaos.fault_words import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
@@ -35,11 +34,12 @@ fault = Verbs(
 GroupsArgument = Annotated[list[str], typer.Argument(metavar="NODES/NODES...", autocompletion=completions.nodes)]
 LinkArgument = Annotated[str, typer.Argument(metavar="LINK", autocompletion=completions.nodes)]
 RateArgument = Annotated[list[str], typer.Argument(metavar="[LINK] RATE", autocompletion=completions.nodes)]
-NodesArgument = Annotated[str, typer.Argument(metavar="NODES", autocompletion=completions.nodes)]
+TargetsArgument = Annotated[str, typer.Argument(metavar="NODES", autocompletion=completions.nodes)]
 DelayArgument = Annotated[list[str], typer.Argument(metavar="[LINK] DURATION", autocompletion=completions.nodes)]
 ShareArgument = Annotated[list[str] | None, typer.Argument(metavar="[LINK] [PERCENT]", autocompletion=completions.nodes)]
 KindsArgument = Annotated[
-    list[str] | None, typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.listed(*KINDS))
+    list[str] | None,
+    typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.listed(*FAULT_KINDS)),
 ]
 
 
@@ -63,7 +63,7 @@ def partition(common: Common, groups: GroupsArgument, how: How) -> FaultDone:
       votesync fault partition 0,1/2,3,4 --for 10s
       votesync fault partition leader
     """
-    return inject_fault(common, "partition", groups, how)
+    return start_fault(common, ["partition", *groups], how.seconds, how.seed)
 
 
 @fault.verb()
@@ -74,7 +74,7 @@ def cut(common: Common, link: LinkArgument, how: How) -> FaultDone:
       votesync fault cut 1:3
       votesync fault cut leader --for 5s
     """
-    return inject_fault(common, "cut", [link], how)
+    return start_fault(common, ["cut", link], how.seconds, how.seed)
 
 
 @fault.verb()
@@ -85,7 +85,7 @@ def delay(common: Common, link: DelayArgument, how: How) -> FaultDone:
       votesync fault delay leader 80ms
       votesync fault delay 1:3 80ms±20ms
     """
-    return inject_fault(common, "delay", link, how)
+    return start_fault(common, ["delay", *link], how.seconds, how.seed)
 
 
 @fault.verb()
@@ -96,14 +96,14 @@ def rate(common: Common, link: RateArgument, how: How) -> FaultDone:
       votesync fault rate 2 5Mbit
       votesync fault rate 1:3 200kbit --for 30s
     """
-    return inject_fault(common, "rate", link, how)
+    return start_fault(common, ["rate", *link], how.seconds, how.seed)
 
 
 def _add_chance(kind: str, effect: str) -> None:
     """Add a verb for a fault that affects a share of the messages."""
 
     def inject_chance(common: Common, how: How, link: ShareArgument = None) -> FaultDone:
-        return inject_fault(common, kind, link, how)
+        return start_fault(common, [kind, *(link or ())], how.seconds, how.seed)
 
     help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
     inject_chance.__doc__ = help_
@@ -118,7 +118,7 @@ _add_chance("reorder", "Reorder")
 @fault.verb(context_settings={"ignore_unknown_options": True})  # -2s is an amount
 def skew(
     common: Common,
-    nodes: NodesArgument,
+    nodes: TargetsArgument,
     amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="Offset of the clocks, such as +2s or -300ms.")],
     how: How,
 ) -> FaultDone:
@@ -128,13 +128,13 @@ def skew(
       votesync fault skew 3 +2s
       votesync fault skew leader -300ms --for 1m
     """
-    return inject_fault(common, "skew", [nodes, amount], how)
+    return start_fault(common, ["skew", nodes, amount], how.seconds, how.seed)
 
 
 @fault.verb()
 def fsync(
     common: Common,
-    nodes: NodesArgument,
+    nodes: TargetsArgument,
     delay: Annotated[str, typer.Argument(metavar="DURATION", help="How much longer each fsync takes, up to 1s.")],
     how: How,
 ) -> FaultDone:
@@ -143,27 +143,27 @@ def fsync(
     Examples:
       votesync fault fsync leader 200ms
     """
-    return inject_fault(common, "fsync", [nodes, delay], how)
+    return start_fault(common, ["fsync", nodes, delay], how.seconds, how.seed)
 
 
 @fault.verb()
-def eio(common: Common, nodes: NodesArgument, how: How) -> FaultDone:
+def eio(common: Common, nodes: TargetsArgument, how: How) -> FaultDone:
     """Let nodes fail to sync the shared file (EIO). They keep running, and write again what may be lost.
 
     Examples:
       votesync fault eio leader --for 1s
     """
-    return inject_fault(common, "eio", [nodes], how)
+    return start_fault(common, ["eio", nodes], how.seconds, how.seed)
 
 
 @fault.verb()
-def move(common: Common, nodes: NodesArgument, how: How) -> FaultDone:
+def move(common: Common, nodes: TargetsArgument, how: How) -> FaultDone:
     """Turn clients away, so that they go on at other nodes. They return when the fault ends.
 
     Examples:
       votesync fault move 1 --for 5s
     """
-    return inject_fault(common, "move", [nodes], how)
+    return start_fault(common, ["move", nodes], how.seconds, how.seed)
 
 
 @fault.verb("list")
@@ -182,8 +182,3 @@ def heal(common: Common, kinds: KindsArgument = None) -> FaultDone:
       votesync fault heal skew delay
     """
     return heal_faults(common, kinds or ())
-
-
-def inject_fault(common: Common, kind: str, words: Sequence[str] | None, how: How) -> FaultDone:
-    """Inject a fault of any kind."""
-    return start_fault(common, [kind, *(words or ())], how.seconds, how.seed)

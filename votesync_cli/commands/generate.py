@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from votesync_cli.actions.draft import drafted, save_draft
 from votesync_cli.common import Common
-from votesync_cli.engines.context import compose_file
 from votesync_cli.flags import ClusterOptions, ForceOption
 from votesync_cli.result import Said, plural
 
@@ -17,8 +16,8 @@ def generate(common: Common, cluster: ClusterOptions, force: ForceOption = False
       votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
     """
     draft = drafted(common, cluster, force=force, anew=True)
-    save_draft(common, draft)
-    path, count = compose_file(common), len(draft.project.nodes)
+    save_draft(draft)
+    path, count = draft.project.file, len(draft.project.nodes)
     clients = plural(len(draft.project.clients), "client")
     text = f"{path.name} describes {plural(count, 'node')} and {clients}. Next: votesync up"
     return Said("generate", text, {"file": str(path), "nodes": count, "written": draft.write})

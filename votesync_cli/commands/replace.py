@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
@@ -50,9 +49,9 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
                 say(line)
             if exists:
                 engine.remove(project, service.name)
-            project_files.retire(project, service.name, left, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}")
+            project_files.retire(project, service.name, left)
             for mount in service.volumes:
-                project_files.make_directory(mount.source, project_files.owner_of(service))
+                project_files.make_directory(mount.source, project_files.user_of(service))
             say(f"Creating {service.name}")
             engine.create(project, service)
 

@@ -15,8 +15,7 @@ from votesync_cli.engines.context import flags_of, open_engine
 from votesync_cli.engines.plan import Operation, changes, plan
 from votesync_cli.engines.readiness import leader
 from votesync_cli.flags import ClusterOptions, ForceOption, TimeoutOption
-from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.project.services import OUTPUT
+from votesync_cli.project.services import OUTPUT, ComposeProject
 from votesync_cli.result import Answer, Said, Table, plural
 
 NEXT = (
@@ -27,21 +26,18 @@ NEXT = (
     ("down", "stop and remove the cluster"),
 )
 
-WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the cluster is ready.")]
-RollbackOption = Annotated[bool, typer.Option("--rollback/--no-rollback", help="Undo all changes if something fails.")]
-FreshOption = Annotated[bool, typer.Option("--fresh", help="Move output.txt, histories and journals aside and start over.")]
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only show what would change.")]
-
 
 def up(
     common: Common,
     cluster: ClusterOptions,
     force: ForceOption = False,
     timeout: TimeoutOption = 60.0,
-    wait: WaitOption = True,
-    rollback: RollbackOption = True,
-    fresh: FreshOption = False,
-    dry_run: DryRunOption = False,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the cluster is ready.")] = True,
+    rollback: Annotated[bool, typer.Option("--rollback/--no-rollback", help="Undo all changes if something fails.")] = True,
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Move output.txt, histories and journals aside and start over.")
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would change.")] = False,
 ) -> Said | Answer:
     """Create and start a cluster, and wait until it is ready.
 

@@ -10,22 +10,22 @@ from typing import Annotated, NamedTuple
 import typer
 
 from votesync_cli.common import Common
-from votesync_cli.engines.base import ENDED, Engine, Observed
+from votesync_cli.engines.base import ENDED, Engine, Observed, no_such_service
 from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import why_idle
-from votesync_cli.engines.polling import POLL
-from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
+from votesync_cli.engines.polling import ticks
+from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.flags import seconds
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer
+
+BY_SIGNAL = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
 LimitOption = Annotated[
     float | None,
     typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=seconds),
 ]
-
-BY_SIGNAL = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
 
 class Ended(NamedTuple):
@@ -55,10 +55,10 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     Raises: CommandFailed where one does not exist, TimedOut.
     """
     waiting, reported, has_looked_again = -1, set[str](), False
-    while True:
+    for _ in ticks(deadline - time.monotonic()):
         seen = {service.service: service for service in engine.observe(project)}
         if missing := [client.name for client in project.clients if client.name not in seen]:
-            raise CommandFailed(f"{missing[0]} does not exist in project {project.name}.", "Start it with `votesync up`.")
+            raise no_such_service(project, missing[0])
         clients = [seen[client.name] for client in project.clients]
         running = [client for client in clients if client.state not in ENDED]
         if not running and (has_looked_again or all(client.exit_code is not None for client in clients)):
@@ -71,11 +71,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         for why in sorted(idle - reported):
             say(why)
         reported = idle
-        if time.monotonic() > deadline:
-            names = ", ".join(f"{client.service} ({client.state})" for client in running[:4]) + " …" * (len(running) > 4)
-            why = "".join(f" {line}" for line in sorted(idle))
-            raise TimedOut(f"Timed out waiting for {names}.{why}", "See `votesync status`, or wait longer with --timeout.")
-        time.sleep(POLL)
+    names = ", ".join(f"{client.service} ({client.state})" for client in running[:4]) + " …" * (len(running) > 4)
+    why = "".join(f" {line}" for line in sorted(idle))
+    raise TimedOut(f"Timed out waiting for {names}.{why}", "See `votesync status`, or wait longer with --timeout.")
 
 
 def _last_words(engine: Engine, project: ComposeProject, client: Observed) -> Ended:

@@ -10,7 +10,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.project.services import ComposeProject, Service
 
 ENDED = frozenset({"exited", "dead"})  # states of a service that no longer runs
 
@@ -91,7 +92,6 @@ class Finished:
     stderr: bytes = b""
 
 
-Progress = Callable[[str], None]  # takes a line for the user
 Sieve = Callable[[bytes], bytes]
 
 
@@ -109,7 +109,7 @@ class Engine(Protocol):
 
     # --- the project as a whole ---
 
-    def prepare(self, project: ComposeProject, progress: Progress) -> None:
+    def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
@@ -147,13 +147,13 @@ class Engine(Protocol):
         """Create a service and start it."""
 
     def start(self, project: ComposeProject, name: str) -> None:
-        """Start a service that has ended, as it was created; its data is still there."""
+        """Start a service that has ended, as it was created; its data is still there. Nothing happens if it is running."""
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
-        """Send SIGTERM, and SIGKILL if the service has not ended after `timeout` seconds."""
+        """Send SIGTERM to a service if it is running, and SIGKILL if it has not ended after `timeout` seconds."""
 
     def kill(self, project: ComposeProject, name: str) -> None:
-        """Send SIGKILL."""
+        """Send SIGKILL, to a paused service too."""
 
     def pause(self, project: ComposeProject, name: str) -> None:
         """Suspend a running service."""
@@ -162,7 +162,7 @@ class Engine(Protocol):
         """Resume a paused service."""
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        """Remove a service and its log, running or not."""
+        """Remove a service and its log, running or not; nothing happens if there is none."""
 
     # --- what services say ---
 
@@ -179,7 +179,7 @@ class Engine(Protocol):
         """The last lines of a service's log, without reading all of it."""
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        """A service's log, byte for byte, in pieces of any size. Much faster than `logs`."""
+        """A service's log, byte for byte and across restarts, in pieces of any size. Much faster than `logs`."""
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
@@ -188,3 +188,18 @@ class Engine(Protocol):
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
         """Send a request to a node's admin socket (docs/PROTOCOL.md), and return its answer."""
+
+
+def no_such_service(project: ComposeProject, name: str) -> CommandFailed:
+    """The error for a service that has not been created."""
+    return CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
+
+
+def already_exists(name: str) -> CommandFailed:
+    """The error for a service that somebody else has created meanwhile."""
+    return CommandFailed(f"{name} already exists.", "See `votesync ps`, then run the command again.")
+
+
+def no_response(name: str, timeout: float, hint: str = "See `votesync ps`, or allow more time with --timeout.") -> TimedOut:
+    """The error for a service that has a request and does not answer."""
+    return TimedOut(f"{name} did not respond within {timeout:g} seconds.", hint)

@@ -12,19 +12,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
-from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
-from votesync_cli.project.project_files import locked, make_directory, unusable, write_file
+from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
+from votesync_cli.progress import say
+from votesync_cli.project.project_files import locked, make_directory, using, write_file
 
 if TYPE_CHECKING:
     from votesync_cli.engines.base import Engine
+    from votesync_cli.engines.docker.engine import DockerEngine
     from votesync_cli.project.services import ComposeProject
 
 DOCKER_ANSWERS_WITHIN = 2.0  # seconds
-MANAGER_ANSWERS_WITHIN = 30.0  # seconds; while a swarm elects its leader, no manager says anything
 
 
-def _docker() -> Engine:
-    from votesync_cli.engines.docker.engine import DockerEngine
+def connect_docker() -> DockerEngine:
+    """The Docker engine. It is imported only now, so that verbs without it do not wait for the SDK."""
+    with importing():
+        from votesync_cli.engines.docker.engine import DockerEngine
 
     return DockerEngine.connect(DOCKER_ANSWERS_WITHIN)
 
@@ -38,12 +41,14 @@ def _local() -> Engine:
 
 
 def _swarm() -> Engine:
-    from votesync_cli.engines.swarm.engine import SwarmEngine
+    with importing():
+        from votesync_cli.engines.swarm.engine import SwarmEngine
+        from votesync_cli.engines.swarm.manager import Manager
 
-    return SwarmEngine.connect(MANAGER_ANSWERS_WITHIN)
+    return SwarmEngine(Manager.connect())
 
 
-ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": _docker, "local": _local, "swarm": _swarm}
+ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _local, "swarm": _swarm}
 
 AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
 ELSEWHERE = frozenset({"swarm"})  # engines whose services may keep their files on other machines
@@ -60,8 +65,8 @@ def connect_engine(name: str) -> Engine:
     return ENGINES[name]()
 
 
-def select(name: str, project: ComposeProject, say: Callable[[str], None]) -> Engine:
-    """The engine to use; `say` gets a line on why, where neither the user nor the project's past decided.
+def select(name: str, project: ComposeProject) -> Engine:
+    """The engine to use; says why, where neither the user nor the project's past decided.
 
     Raises: UsageError, EnvironmentFault.
     """
@@ -69,28 +74,26 @@ def select(name: str, project: ComposeProject, say: Callable[[str], None]) -> En
         return connect_engine(name)
     if (in_use := noted_engine(project)) is not None:
         return connect_engine(in_use)
-    last, reason, selected = _read(_last_note(project)), "", None
+    last, reason, available = _read(_last_note(project)), "", list["Engine"]()
     for candidate in dict.fromkeys(filter(None, (last, *AUTOMATIC))):
         try:
             engine = connect_engine(candidate)
         except VotesyncError as error:
             failure = error
-            reason = reason if selected else f", since {candidate} is not available: {error.message}"
+            reason = reason if available else f", since {candidate} is not available: {error.message}"
             continue
         if _has_services(engine, project):  # the note is gone (`git clean`), but not what runs
-            if selected is not None:
-                selected.close()
-            selected, reason = engine, reason if selected is None else f", where {project.name} exists."
+            reason = f", where {project.name} exists." if available else reason
+            available.insert(0, engine)
             break
-        if selected is None:
-            selected = engine
-        else:
-            engine.close()
-    if selected is None:
+        available.append(engine)
+    if not available:
         raise failure
-    if selected.name != last:
-        say(f"Using the {selected.name} engine{reason or '.'}")
-    return selected
+    for engine in available[1:]:
+        engine.close()
+    if available[0].name != last:
+        say(f"Using the {available[0].name} engine{reason or '.'}")
+    return available[0]
 
 
 def _has_services(engine: Engine, project: ComposeProject) -> bool:
@@ -138,13 +141,14 @@ def others(project: ComposeProject) -> list[str]:
 def _exists(project: ComposeProject) -> bool:
     """Whether a noted project has services; if its engine does not say so, it may."""
     noted = noted_engine(project)
-    if noted is None or noted in ELSEWHERE:
-        return noted is not None
-    try:
-        with contextlib.closing(connect_engine(noted)) as engine:
-            return bool(engine.observe(project))
-    except VotesyncError:
-        return True
+    return noted is not None and (noted in ELSEWHERE or exists_on(noted, project) is not False)
+
+
+def exists_on(name: str, project: ComposeProject) -> bool | None:
+    """Whether the project has services on the engine of this name; None if that does not answer."""
+    with contextlib.suppress(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
+        return bool(engine.observe(project))
+    return None
 
 
 def note_engine(project: ComposeProject, name: str | None) -> None:
@@ -157,10 +161,8 @@ def note_engine(project: ComposeProject, name: str | None) -> None:
     if name is not None:
         write_file(_note(project), name + "\n")
         return
-    try:
+    with using(_note(project)):
         _note(project).replace(_last_note(project))
-    except OSError as error:
-        raise unusable(_note(project), error) from None
 
 
 def _read(note: Path) -> str | None:

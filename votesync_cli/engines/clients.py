@@ -5,7 +5,7 @@ from __future__ import annotations
 from votesync_cli.engines.base import ENDED, Engine
 from votesync_cli.engines.context import flags_of
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
 
 

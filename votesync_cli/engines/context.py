@@ -1,4 +1,4 @@
-"""The starting point of every verb: its project, the engine that runs it, and progress output."""
+"""The starting point of every verb: its project, and the engine that runs it."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from pathlib import Path
 from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, Observed
+from votesync_cli.engines.base import Engine, Observed, no_such_service
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import compose_file as files
-from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.sources import ComposeSources, find
 
 
@@ -39,7 +39,7 @@ def name_of(common: Common) -> str:
 
     Raises: UsageError.
     """
-    return files.name_of(compose_sources(common), common.project)
+    return files.name_in(compose_sources(common), common.project)
 
 
 def read_project(common: Common) -> ComposeProject:
@@ -65,7 +65,7 @@ def flags_of(project: ComposeProject) -> str:
     """The options that the suggested commands need to find this project from this shell."""
     here = find(None, os.environ)
     file = "" if project.files == here.files else f" --file {platform.quoted(os.path.relpath(project.file))}"
-    named = "" if project.name == files.name_of(find(project.file, os.environ) if file else here) else f" -p {project.name}"
+    named = "" if project.name == files.name_in(find(project.file, os.environ) if file else here) else f" -p {project.name}"
     return named + file
 
 
@@ -77,11 +77,8 @@ def open_engine(common: Common, project: ComposeProject) -> Iterator[Engine]:
     """
     if common.project is None and choice.noted_engine(project) is None and (others := choice.others(project)):
         say(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
-    engine = choice.select(common.engine or "auto", project, say)
-    try:
+    with contextlib.closing(choice.select(common.engine or "auto", project)) as engine:
         yield engine
-    finally:
-        engine.close()
 
 
 @contextlib.contextmanager
@@ -122,9 +119,7 @@ def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
     for observed in engine.observe(project):
         if observed.service == name:
             return observed
-    raise CommandFailed(
-        f"{name} does not exist in project {project.name} on the {engine.name} engine.", "Start it with `votesync up`."
-    )
+    raise no_such_service(project, name)
 
 
 def whole_log(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:

@@ -5,16 +5,17 @@ The cluster itself decides who is a member (docs/decisions/0009); this only asks
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.polling import POLL, ticks, wait_until
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import say
-from votesync_cli.project.authority import open_authority
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.authority import authority_of
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import PEER_PORT, node_service
 
 
@@ -75,7 +76,7 @@ def converge(
     wanted = {node.id: f"{node.name}:{node.environment.get('CLUSTER_PORT') or PEER_PORT + node.id}" for node in project.nodes}
     progress, problem = "", "no leader answers"
     left, before, unfit = set(lost), {*lost, *leaving}, set[int]()
-    while True:
+    for _ in ticks(deadline - time.monotonic()):
         members = _members(engine, project)
         if members is not None:
             now = {member["node"] for member in members["members"]} | ({members["joining"]} - {None, *wanted})
@@ -92,19 +93,17 @@ def converge(
             if isinstance(heir := step.request.get("node"), int):
                 unfit = unfit | {heir} if objection else set()
         check()
-        if time.monotonic() > deadline:
-            raise TimedOut(
-                f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).",
-                "Run the command again to continue, or allow more time with --timeout.",
-            )
-        time.sleep(POLL)
+    raise TimedOut(
+        f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).",
+        "Run the command again to continue, or allow more time with --timeout.",
+    )
 
 
 def _release(project: ComposeProject, seats: Collection[int], retire: Callable[[int], None]) -> None:
     """Make a new certificate for whoever comes to a seat that was left, and retire who had it."""
     for node in sorted(seats):
         if project.is_secured:
-            open_authority(project.state_dir, project.cluster).renew(node)
+            authority_of(project).renew(node)
         retire(node)
 
 
@@ -124,7 +123,7 @@ def _members(engine: Engine, project: ComposeProject) -> Mapping[str, Any] | Non
 def _ask(engine: Engine, project: ComposeProject, leader: int, request: dict[str, object]) -> str:
     """Ask the leader for a change; its objection, if it has one. Whom it removes loses its key, too."""
     if project.is_secured and isinstance(node := request.get("remove"), int):
-        request = request | {"key": open_authority(project.state_dir, project.cluster).key(node)}
+        request = request | {"key": authority_of(project).key(node)}
     try:
         return str(engine.admin(project, node_service(leader), request).get("error") or "")
     except VotesyncError as error:
@@ -136,14 +135,14 @@ def hand_over(engine: Engine, project: ComposeProject, name: str, wait: float = 
 
     If nobody takes over within `wait` seconds, the others elect a leader when this one is gone.
     """
-    deadline = time.monotonic() + wait
-    try:
+
+    def leads() -> bool:
+        return engine.admin(project, name, {"op": "status"}, 1.0).get("role") == "leader"
+
+    with contextlib.suppress(VotesyncError):  # it does not answer, so it hands nothing over
         for other in project.nodes:
-            if engine.admin(project, name, {"op": "status"}, 1.0).get("role") != "leader":
+            if not leads():
                 return
             if other.name != name and engine.admin(project, name, {"op": "lead", "node": other.id}, 1.0).get("ok"):
                 break
-        while time.monotonic() < deadline and engine.admin(project, name, {"op": "status"}, 1.0).get("role") == "leader":
-            time.sleep(POLL / 10)
-    except VotesyncError:
-        return  # it does not answer, so it hands nothing over
+        wait_until(lambda: not leads(), wait, POLL / 10)

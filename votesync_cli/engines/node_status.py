@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from votesync_cli.engines.base import Engine, NodeStatus, Observed
 from votesync_cli.engines.polling import each
-from votesync_cli.errors import CommandFailed, VotesyncError
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.errors import CommandFailed
+from votesync_cli.project.services import ComposeProject
 
 
 def ask_node(
@@ -29,36 +29,38 @@ def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[
     def ask(name: str) -> dict[str, object]:
         return ask_node(engine, project, name, {"op": "status"}, timeout)
 
-    answers = each([node.name for node in project.nodes], ask) if project.links is None else {}
-    statuses = {name: answer for name, answer in answers.items() if isinstance(answer, dict)}
-    if answers and len(statuses) == len(answers):  # then all of them are running
-        return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name], "") for node in project.nodes)
-    observed = {service.service: service for service in engine.observe(project) if service.role == "node"}
-    if not observed:
+    statuses, errors = each((node.name for node in project.nodes if project.links is None), ask)
+    if statuses and not errors:  # then all of them are running
+        return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
+    observed = observe_nodes(engine, project)
+    if project.links is not None:  # they would answer for nodes that are down, too
+        statuses, errors = each((node.service for node in observed if node.state == "running" and not node.problem), ask)
+    nodes = []
+    for node in observed:
+        status, error = (statuses.get(node.service), errors.get(node.service)) if node.state == "running" else (None, None)
+        problem = error.message if error else node.problem or why_silent(node.state)
+        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem))
+    return tuple(nodes)
+
+
+def observe_nodes(engine: Engine, project: ComposeProject) -> list[Observed]:
+    """The nodes of the compose file as the engine finds them; those that it does not find are `absent`.
+
+    Raises: CommandFailed where it finds none.
+    """
+    nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
+    if not nodes:
         raise CommandFailed(
             f"Project {project.name} has no nodes on the {engine.name} engine.", "Start them with `votesync up`."
         )
-    running = [name for name, service in observed.items() if service.state == "running" and not service.problem]
-    answers |= each([name for name in running if name not in answers], ask)
-    nodes = []
-    for node in project.nodes:
-        state = observed[node.name].state if node.name in observed else "absent"
-        answer = answers.get(node.name) if state == "running" else None
-        host_problem = observed[node.name].problem if node.name in observed else ""
-        problem = answer.message if isinstance(answer, VotesyncError) else host_problem or why_silent(state)
-        status = answer if isinstance(answer, dict) else None
-        nodes.append(NodeStatus(node.name, node.id, state, status, "" if status else problem))
-    return tuple(nodes)
+    return [nodes.get(node.name) or Observed(node.name, "node", node.id, "absent") for node in project.nodes]
 
 
 def why_idle(service: Observed) -> str:
     """Why a service that has not ended does not work, and where it is; empty if it does."""
     ways = {"paused": f"it is paused: `votesync unpause {service.service}`", "created": "it was never started: `votesync up`"}
-    why = (
-        service.problem
-        or ways.get(service.state, "")
-        or ("it ends and is started again" if service.state == "restarting" else "")
-    )
+    ways["restarting"] = "it ends and is started again"
+    why = service.problem or ways.get(service.state, "")
     if not why or why.startswith(service.service):
         return why
     where = f" on {service.host}" if service.host else ""

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
 from votesync_cli.engines.base import NodeStatus
 
-Lack = Literal["answer", "leader", "agreement", "majority", "health"]
-_ORDER: tuple[Lack, ...] = ("answer", "leader", "agreement", "majority", "health")  # later ones depend on earlier ones
+Lack = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
 
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """A condition that some nodes do not meet yet; `why` is the reason given by the first of them."""
+    """A condition that some nodes do not meet yet."""
 
     lack: Lack
     nodes: tuple[NodeStatus, ...]
-    why: str = ""
+
+    @property
+    def why(self) -> str:
+        """The reason that the first of them gives."""
+        return self.nodes[0].problem or self.nodes[0].get("why") or "no reason given"
 
     def __str__(self) -> str:
         """What is being waited for."""
@@ -37,25 +40,25 @@ class Obstacle:
 
 def obstacles(nodes: Sequence[NodeStatus]) -> tuple[Obstacle, ...]:
     """Why the cluster is not ready, most fundamental reason first; empty if it is."""
-    leaders = {status.get("leader") for status in _statuses(nodes)} - {None}
+    leaders = {node.get("leader") for node in nodes} - {None}
     lacking: dict[Lack, list[NodeStatus]] = {}
     for node in nodes:
         if (lack := _lack(node.status, len(nodes), is_divided=len(leaders) > 1)) is not None:
             lacking.setdefault(lack, []).append(node)
-    return tuple(Obstacle(lack, tuple(lacking[lack]), _why(lacking[lack][0])) for lack in _ORDER if lack in lacking)
+    return tuple(Obstacle(lack, tuple(lacking[lack])) for lack in get_args(Lack) if lack in lacking)
 
 
 def beyond_repair(nodes: Sequence[NodeStatus]) -> list[str]:
     """The nodes with damaged journals, if too few others are left to elect a leader, who could repair them."""
-    if any(status.get("leader") is not None for status in _statuses(nodes)):
+    if any(node.get("leader") is not None for node in nodes):
         return []
-    damaged = [node.service for node in nodes if node.status is not None and node.status.get("role") == "recovering"]
+    damaged = [node.service for node in nodes if node.get("role") == "recovering"]
     return damaged if 2 * (len(nodes) - len(damaged)) <= len(nodes) else []
 
 
 def leader(nodes: Sequence[NodeStatus]) -> int | None:
     """The leader that the nodes name, where they agree on one."""
-    named = {status.get("leader") for status in _statuses(nodes)}
+    named = {node.get("leader") for node in nodes if node.status is not None}
     return next(iter(named)) if len(named) == 1 else None
 
 
@@ -73,11 +76,3 @@ def _lack(status: Mapping[str, Any] | None, count: int, *, is_divided: bool) -> 
     if 2 * (connected + 1) <= count:
         return "majority"
     return None if status.get("healthy") else "health"
-
-
-def _why(node: NodeStatus) -> str:
-    return node.problem if node.status is None else str(node.status.get("why") or "no reason given")
-
-
-def _statuses(nodes: Sequence[NodeStatus]) -> list[Mapping[str, Any]]:
-    return [node.status for node in nodes if node.status is not None]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.plan import Operation
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.polling import ticks
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import say
@@ -53,7 +53,7 @@ def _await_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
     """
     recreated = {step.service for step in run.done if step.kind == "recreate"}
     goal, give_up = None, time.monotonic() + REJOIN_SECONDS
-    while True:
+    for _ in ticks(run.deadline - time.monotonic()):
         members = _members(ask_nodes(run.engine, run.project, 5.0))
         late = [member for member in members if not member.is_healthy]
         is_cut_off = any(member.status and member.service in recreated for member in late)
@@ -67,13 +67,11 @@ def _await_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
                 give_up = time.monotonic() + REJOIN_SECONDS
         if time.monotonic() > give_up:
             return ()
-        if time.monotonic() > run.deadline:
-            reason = late[0].problem or late[0].get("why") or "it is still catching up"
-            raise TimedOut(
-                f"{late[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
-                "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/UPGRADES.md).",
-            )
-        time.sleep(POLL)
+    reason = late[0].problem or late[0].get("why") or "it is still catching up"
+    raise TimedOut(
+        f"{late[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
+        "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/UPGRADES.md).",
+    )
 
 
 def _members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:

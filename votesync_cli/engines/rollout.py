@@ -12,11 +12,11 @@ from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.membership import hand_over
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.plan import Operation, rollback
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.polling import ticks
 from votesync_cli.engines.readiness import beyond_repair, obstacles
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
 
 _ENVIRONMENT = EnvironmentFault.exit_code  # a node ends with the same: a full disk, a port that is taken
@@ -89,10 +89,9 @@ class Rollout:
         Raises: CommandFailed where a node ended, CheckFailed where a majority lost part of their journals, TimedOut.
         """
         progress = ""
-        while True:
+        for _ in ticks(self.deadline - time.monotonic()):
             nodes = ask_nodes(self.engine, self.project, 5.0)
-            waiting = next(iter(obstacles(nodes)), None)
-            if waiting is None:
+            if not (waiting := obstacles(nodes)):
                 return nodes
             self.check_alive("node")
             if damaged := beyond_repair(nodes):
@@ -102,16 +101,14 @@ class Rollout:
                     "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), or run"
                     " `votesync up --fresh`, which deletes nothing.",
                 )
-            if progress != str(waiting):
-                progress = str(waiting)
+            if progress != str(waiting[0]):
+                progress = str(waiting[0])
                 say(f"Waiting for {progress} …")
-            if time.monotonic() > self.deadline:
-                reason = f" ({waiting.why.rstrip('.')})" if waiting.lack == "answer" else ""
-                raise TimedOut(
-                    f"The cluster is not ready: timed out waiting for {progress}{reason}.",
-                    "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`.",
-                )
-            time.sleep(POLL)
+        reason = f" ({waiting[0].why.rstrip('.')})" if waiting[0].lack == "answer" else ""
+        raise TimedOut(
+            f"The cluster is not ready: timed out waiting for {progress}{reason}.",
+            "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`.",
+        )
 
     def check_alive(self, role: str) -> None:
         """Check that no node of the compose file has ended, or that no client has failed.
@@ -148,16 +145,12 @@ class Rollout:
         steps = rollback(self.done)
         if steps:
             say(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
-        for step in steps:
-            _attempt(partial(self._do, step))
-        self.done = []
+        undos: list[Callable[[], object]] = [partial(self._do, step) for step in steps]
         if alone:
-            _attempt(lambda: self.engine.teardown(self.project))
-
-
-def _attempt(undo: Callable[[], object]) -> None:
-    """One step of the rollback: where it fails, say so and go on with the rest."""
-    try:
-        undo()
-    except VotesyncError as error:
-        say(f"Rollback: {error.message} {error.hint}")
+            undos.append(partial(self.engine.teardown, self.project))
+        for undo in undos:
+            try:
+                undo()
+            except VotesyncError as error:  # the rest is undone all the same
+                say(f"Rollback: {error.message} {error.hint}")
+        self.done = []

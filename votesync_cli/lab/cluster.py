@@ -27,8 +27,9 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address, LoadConfig, own_first, parse_peers
+from votesync_cli.actions.faults import heal_faults, start_fault
+from votesync_cli.actions.services import act_on
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.commands import fault, nodes
 from votesync_cli.commands.down import down
 from votesync_cli.commands.ps import ps
 from votesync_cli.commands.send import send
@@ -41,17 +42,17 @@ from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.lab.load import Load
-from votesync_cli.progress import told_to
+from votesync_cli.progress import redirect_progress
 from votesync_cli.project.project_files import HISTORY
 from votesync_cli.project.sources import DEFAULT_FILE
 from votesync_cli.project.spec import project_name
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
 
-Node = int | str  # an id, a service, or a role such as leader, follower, writer, minority, majority, all
+NodeName = int | str  # an id, a service, or a role such as leader, follower, writer, minority, majority, all
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
-PROGRESS = logging.getLogger("votesync")  # what the command line prints on stderr
+_LOG = logging.getLogger("votesync")  # what the command line prints on stderr
 
 
 class _Terminal(io.StringIO):
@@ -82,9 +83,7 @@ class Cluster:
         self._loads: list[Load] = []
         self._is_temporary = directory is None
         self.directory = Path(directory or f"{tempfile.gettempdir()}/votesync-{secrets.token_hex(4)}").resolve()
-        self._common = Common(
-            project_name(None, {}, self.directory.name), self.directory / DEFAULT_FILE, engine, no_color=True, plain=False
-        )
+        self._common = Common(project_name(None, {}, self.directory.name), self.directory / DEFAULT_FILE, engine, no_color=True)
         pace = {} if (self.directory / DEFAULT_FILE).exists() else {"rate": 0.0}  # nobody watches a new one
         self._options = ClusterOptions(nodes=nodes, node=node, **{"clients": 0, **pace, **options})
 
@@ -125,7 +124,9 @@ class Cluster:
 
     # --- messages ---
 
-    def send(self, text: str, node: Node | None = None, *, failover: bool = True, timeout: float = 30.0) -> Mapping[str, Any]:
+    def send(
+        self, text: str, node: NodeName | None = None, *, failover: bool = True, timeout: float = 30.0
+    ) -> Mapping[str, Any]:
         """Append a line, through this node if one is named; returns the acknowledgement: `session`, `seq`, `round`, `offset`.
 
         Raises: CommandFailed where there is none within `timeout` seconds.
@@ -164,42 +165,41 @@ class Cluster:
 
     # --- trouble ---
 
-    def kill(self, *which: Node) -> list[int]:
+    def kill(self, *which: NodeName) -> list[int]:
         """Kill nodes with SIGKILL. Returns their ids, as the methods below do."""
-        return self._act(nodes.kill, which)
+        return self._act("kill", which)
 
-    def stop(self, *which: Node) -> list[int]:
+    def stop(self, *which: NodeName) -> list[int]:
         """Stop nodes with SIGTERM."""
-        return self._act(nodes.stop, which)
+        return self._act("stop", which)
 
-    def start(self, *which: Node) -> list[int]:
+    def start(self, *which: NodeName) -> list[int]:
         """Start nodes that were stopped or killed."""
-        return self._act(nodes.start, which)
+        return self._act("start", which)
 
-    def restart(self, *which: Node) -> list[int]:
+    def restart(self, *which: NodeName) -> list[int]:
         """Stop nodes and start them again."""
-        return self._act(nodes.restart, which)
+        return self._act("restart", which)
 
-    def pause(self, *which: Node) -> list[int]:
+    def pause(self, *which: NodeName) -> list[int]:
         """Suspend nodes."""
-        return self._act(nodes.pause, which)
+        return self._act("pause", which)
 
-    def unpause(self, *which: Node) -> list[int]:
+    def unpause(self, *which: NodeName) -> list[int]:
         """Resume paused nodes."""
-        return self._act(nodes.unpause, which)
+        return self._act("unpause", which)
 
     def fault(self, words: str, *, seconds: float | None = None, seed: int | None = None) -> FaultDone:
         """Inject a fault in the words of `votesync fault`: `partition 0,1/2,3,4`, `delay leader 80ms`, `drop 10%`.
 
         It is healed after `seconds`; `seed` repeats the same random choices.
         """
-        kind, *rest = shlex.split(words)
-        done: FaultDone = self._call(fault.inject_fault, kind, rest, fault.How(seconds, seed))
+        done: FaultDone = self._call(start_fault, shlex.split(words), seconds, seed)
         return done
 
     def heal(self, *kinds: str) -> FaultDone:
         """Heal all faults, or only some kinds of them."""
-        done: FaultDone = self._call(fault.heal, list(kinds))
+        done: FaultDone = self._call(heal_faults, kinds)
         return done
 
     # --- looking ---
@@ -248,15 +248,15 @@ class Cluster:
     def _call(self, verb: Callable[..., Any], *words: Any, **options: Any) -> Any:
         """What a verb of the command line returns; a list where it gives its results as they come."""
         try:
-            with told_to(PROGRESS.info):
+            with redirect_progress(_LOG.info):
                 outcome = verb(self._common, *words, **options)
                 return list(outcome) if isinstance(outcome, Iterator) else outcome
         except VotesyncError as error:
             error.add_note(error.hint)
             raise error.with_traceback(None) from None  # what went wrong is said; where in a verb tells nobody more
 
-    def _act(self, verb: Callable[..., Any], which: Iterable[Node]) -> list[int]:
-        return [int(result.facts["id"]) for result in self._call(verb, [str(node) for node in which])]
+    def _act(self, verb: str, which: Iterable[NodeName]) -> list[int]:
+        return [int(result.facts["id"]) for result in self._call(act_on, verb, [str(node) for node in which])]
 
     def _guarded(self) -> subprocess.Popen[bytes]:
         """A process that removes the cluster if this one dies before it does so: then its input ends without a line."""

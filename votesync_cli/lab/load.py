@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-import time
 from collections.abc import Sequence
 from types import TracebackType
 
 from node_runtime.client.load import Latencies, run_batch
 from node_runtime.errors import NodeError
 from node_runtime.protocol.config import LoadConfig
+from votesync_cli.engines.polling import wait_until
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.result import plural
 
@@ -59,12 +59,10 @@ class Load:
 
         Raises: TimedOut after `timeout` seconds.
         """
-        enough, deadline = self.acked + messages, time.monotonic() + timeout
-        while self.acked < enough:
-            if time.monotonic() > deadline:
-                missing = plural(enough - self.acked, "message")
-                raise TimedOut(f"Timed out waiting for the acknowledgements of {missing}.", "See `status()`.")
-            time.sleep(_POLL)
+        enough = self.acked + messages
+        if not wait_until(lambda: self.acked >= enough, timeout, _POLL):
+            missing = plural(enough - self.acked, "message")
+            raise TimedOut(f"Timed out waiting for the acknowledgements of {missing}.", "See `status()`.")
 
     def finish(self) -> None:
         """Wait until everything is acknowledged; clients without a number of messages send no further ones.

@@ -9,7 +9,7 @@ from typing import Any
 
 from votesync_cli.common import Common
 from votesync_cli.errors import CommandFailed
-from votesync_cli.lab.demo.scenarios import PROOF, SCENARIOS, SEATS, DemoStep
+from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, PROOF, DemoStep
 from votesync_cli.live import command
 
 MOST_OUTPUT = 1500  # characters
@@ -32,12 +32,12 @@ class Lesson:
         Raises: CommandFailed, and what `stage` raises.
         """
         state = self.shown["state"] if self.shown is not None else ""
-        if op == "start" and name in SCENARIOS:
+        if op == "start" and name in DEMOS:
             ids, leader = self._stage()
-            seats = dict(zip(SEATS, [leader, *(node for node in ids if node != leader)], strict=False))
-            if len(seats) < len(SEATS):
+            seats = dict(zip(DEMO_SEATS, [leader, *(node for node in ids if node != leader)], strict=False))
+            if len(seats) < len(DEMO_SEATS):
                 raise CommandFailed("A lesson needs three running nodes at least.", "Click on Heal first.")
-            steps = [step.seated(seats) for step in SCENARIOS[name].steps]
+            steps = [step.seated(seats) for step in DEMOS[name].steps]
             self._steps, self._number = [*(step for step in steps if shutil.which(_program(step)) or _is_ours(step)), PROOF], 0
             self._show("ready")
         elif op == "do" and state == "ready":
@@ -82,4 +82,4 @@ def _done(common: Common, step: DemoStep) -> str:
 
 def offered() -> list[tuple[str, str]]:
     """The lessons, each with its summary."""
-    return [(name, scenario.summary) for name, scenario in SCENARIOS.items()]
+    return [(name, scenario.summary) for name, scenario in DEMOS.items()]

@@ -7,6 +7,7 @@ node gets to see.
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import secrets
 import shutil
@@ -17,8 +18,9 @@ from typing import TYPE_CHECKING
 
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import NODE_NAME, key_of, monitoring_token, uri_of
-from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.project_files import give, make_directory, unusable
+from votesync_cli.errors import importing
+from votesync_cli.project.project_files import give, make_directory, unusable, using
+from votesync_cli.project.services import ComposeProject
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -41,6 +43,11 @@ class Authority:
     def ca(self) -> Path:
         """The authority's certificate, which is no secret."""
         return self._directory / "authority" / CA
+
+    @property
+    def fingerprint(self) -> str:
+        """Tells this authority from others."""
+        return hashlib.sha256(_read(self.ca)).hexdigest()[:16]
 
     @property
     def token(self) -> Path:
@@ -104,6 +111,11 @@ class Authority:
         return TlsFiles(str(path / CA), str(path / CERT), str(path / KEY))
 
 
+def authority_of(project: ComposeProject) -> Authority:
+    """The authority of a project's cluster."""
+    return open_authority(project.state_dir, project.cluster)
+
+
 def open_authority(state_dir: Path, cluster: str) -> Authority:
     """The authority of the cluster whose state directory this is; the first call makes it.
 
@@ -133,10 +145,8 @@ def _guard(directory: Path) -> None:
 
 
 def _read(path: Path) -> bytes:
-    try:
+    with using(path):
         return path.read_bytes()
-    except OSError as error:
-        raise unusable(path, error) from None
 
 
 def _store(path: Path, files: Mapping[str, bytes]) -> None:
@@ -166,18 +176,15 @@ def _store(path: Path, files: Mapping[str, bytes]) -> None:
 
 def _certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key: bytes = b"") -> tuple[bytes, bytes]:
     """A certificate and its key, both as PEM: one for `uri` that the authority signs, or that of a new authority."""
-    try:
+    with importing():
         from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import ec
-    except ImportError:
-        raise EnvironmentFault(
-            "The package cryptography, which makes certificates, is missing.", "Install votesync again."
-        ) from None
     key = ec.generate_private_key(ec.SECP256R1())
     signer = serialization.load_pem_private_key(ca_key, None) if uri else key
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
-    subject = _subject(cluster, name)
+    names = {x509.NameOID.ORGANIZATION_NAME: cluster, x509.NameOID.COMMON_NAME: name}
+    subject = x509.Name(x509.NameAttribute(*item) for item in names.items())
     builder = (
         x509.CertificateBuilder(subject_name=subject, public_key=key.public_key(), serial_number=x509.random_serial_number())
         .issuer_name(x509.load_pem_x509_certificate(ca).subject if uri else subject)
@@ -188,13 +195,6 @@ def _certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key
     form = serialization.PrivateFormat.PKCS8
     pem = serialization.Encoding.PEM
     return signed.public_bytes(pem), key.private_bytes(pem, form, serialization.NoEncryption())
-
-
-def _subject(cluster: str, name: str) -> x509.Name:
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
-    return x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, cluster), x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
 def _extended(

@@ -37,9 +37,9 @@ def check_services(source: Document, services: Sequence[Service]) -> None:
     _check_unique(source, nodes, "ID")
     configs = {node.name: _config(source, node, NodeConfig.from_env) for node in nodes}
     links = _links(source, services, configs)
-    has_changed = "first" in (source.data.get("x-votesync") or {})  # then PEERS are the members that it started with
+    has_changed = "first" in source.settings  # then PEERS are the members that it started with
     for node in nodes:
-        _check_peers(source, node, nodes, configs, links, has_changed=has_changed)
+        _check_peers(source, node, configs, links, has_changed=has_changed)
         _check_mounts(source, node, configs[node.name])
     _check_directories(source, nodes, configs)
     _check_unique(source, clients, "ID")
@@ -104,17 +104,11 @@ def _links(source: Document, services: Sequence[Service], nodes: Mapping[str, No
 
 
 def _check_peers(
-    source: Document,
-    node: Service,
-    nodes: Sequence[Service],
-    configs: Mapping[str, NodeConfig],
-    links: Links,
-    *,
-    has_changed: bool,
+    source: Document, node: Service, configs: Mapping[str, NodeConfig], links: Links, *, has_changed: bool
 ) -> None:
     """PEERS and the services must be the same list, unless the members have changed since the cluster started (rule 75)."""
     config = configs[node.name]
-    services = {other.id: other.name for other in nodes}
+    services = {other.node: name for name, other in configs.items()}
     missing, left_out = sorted(config.peers.keys() - services.keys()), sorted(services.keys() - config.peers.keys())
     if missing and not has_changed:
         _fail(source, node, "PEERS", f"PEERS names node {missing[0]}, but no service has ID {missing[0]}")
@@ -124,7 +118,7 @@ def _check_peers(
         actual = Address(services[peer], configs[services[peer]].peer_address.port)
         if address not in (actual, links.get((node.id, peer))):
             _fail(source, node, "PEERS", f"PEERS says that node {peer} is at {address}, but it is at {actual}")
-    first = nodes[0].name
+    first = next(iter(configs))
     if config.cluster != configs[first].cluster:
         hint = f"Give every node the same CLUSTER: {first} has {configs[first].cluster}."
         _fail(source, node, "CLUSTER", f"CLUSTER is {config.cluster}, so the other nodes would reject this one", hint)

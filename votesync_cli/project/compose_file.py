@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.project import merging
@@ -22,7 +22,7 @@ from votesync_cli.project.services import ComposeProject, Role, Service
 from votesync_cli.project.sources import ComposeSources
 from votesync_cli.project.spec import ClusterSpec, client_service, node_service, project_name
 
-__all__ = ["ComposeProject", "Service", "authorship", "load", "name_of", "parse", "render"]
+__all__ = ["ComposeProject", "Service", "authorship", "load", "name_in", "render"]
 
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
@@ -102,14 +102,11 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
     name = _name(sources, project, texts)
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
-    source = Document(texts[0], sources.main.name, environment)
-    for path, more in zip(sources.files[1:], texts[1:], strict=True):
-        source.add(more, path.name)
-    loaded = _project(source, sources.files, name, environment)
-    return replace(loaded, notes=(*filter(None, [sources.note]), *loaded.notes))
+    source = Document(*zip((path.name for path in sources.files), texts, strict=True), environment=environment)
+    return _guarded(_project(source, sources, name, environment))
 
 
-def name_of(sources: ComposeSources, project: str | None = None) -> str:
+def name_in(sources: ComposeSources, project: str | None = None) -> str:
     """The name of a project by compose's rules, whether it has files or not; those that are damaged do not count.
 
     Raises: UsageError.
@@ -122,7 +119,7 @@ def name_of(sources: ComposeSources, project: str | None = None) -> str:
 
 def _name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
     lines = [match[0] for text in texts if (match := _NAMED.search(text))]
-    written = [Document(line, sources.main.name, sources.environment).data["name"] for line in lines]
+    written = [Document((sources.main.name, line), environment=sources.environment).data["name"] for line in lines]
     return project_name(project, sources.environment, str(next(filter(None, reversed(written)), sources.directory.name)))
 
 
@@ -145,44 +142,27 @@ def read_text(path: Path) -> str:
         ) from None
 
 
-def parse(text: str, file: Path, project_name: str, environment: Mapping[str, str]) -> ComposeProject:
-    """What a single compose file's text says. `file` is absolute: relative paths start from its directory.
-
-    Raises: ComposeFileError.
-    """
-    return _project(Document(text, file.name, environment), (file,), project_name, environment)
-
-
-def _project(source: Document, files: Sequence[Path], name: str, environment: Mapping[str, str]) -> ComposeProject:
+def _project(source: Document, sources: ComposeSources, name: str, environment: Mapping[str, str]) -> ComposeProject:
     if "include" in source.data:
         source.fail(("include",), "votesync does not read `include`.", FLATTEN)
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         source.fail(("services",), "the file has no services.")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
-    services = [read_service(source, service, files[0].parent, environment) for service in active]
+    services = [read_service(source, service, sources.directory, environment) for service in active]
     check_services(source, services)
-    notes = tuple("{}:{}: {}".format(*source.place(path), what) for path, what in _unused(source, services, name))
-    exposed = next((service.name for service in services for port in service.ports if not port.is_local), None)
-    is_secured = all("TLS_CERT" in service.environment for service in services if service.role == "node")
-    is_asked = settings_of(source).get("faults") is True
-    if exposed is not None and not is_secured and not is_asked and any("FAULTS" in one.environment for one in services):
-        services = [_without_faults(service) for service in services]
-        notes += (f"Fault injection is off because other machines can reach {exposed}.",)
-    return ComposeProject(
-        name=name,
-        directory=files[0].parent,
-        file=files[0],
-        services=tuple(sorted(services, key=lambda service: (_ROLES.index(service.role), service.id))),
-        settings=settings_of(source),
-        notes=notes,
-        overrides=tuple(files[1:]),
-    )
+    ignored = ("{}:{}: {}".format(*source.place(path), what) for path, what in _unused(source, services, name))
+    notes = tuple(filter(None, (sources.note, *ignored)))
+    services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
+    return ComposeProject(name, sources.directory, sources.main, tuple(services), source.settings, notes, sources.files[1:])
 
 
-def settings_of(source: Document) -> Mapping[str, Any]:
-    """The content of `x-votesync`; nothing if it is not a mapping."""
-    settings = source.data.get("x-votesync")
-    return settings if isinstance(settings, dict) else {}
+def _guarded(project: ComposeProject) -> ComposeProject:
+    """Turn fault injection off in a cluster that strangers can use, unless it was asked for."""
+    services = tuple(map(_without_faults, project.services))
+    if project.exposed is None or project.is_secured or project.settings.get("faults") is True or services == project.services:
+        return project
+    note = f"Fault injection is off because other machines can reach {project.exposed.name}."
+    return replace(project, services=services, notes=(*project.notes, note))
 
 
 def _without_faults(service: Service) -> Service:
@@ -194,8 +174,8 @@ def _unused(source: Document, services: Iterable[Service], name: str) -> Iterato
     for service in services:
         for key in unread(source, service.name):
             yield ("services", service.name, key), f"{service.name}: votesync ignores `{key}`."
-        for name in unknown_variables(service):
-            yield ("services", service.name, "environment", name), f"{service.name}: the variable {name} has no effect."
+        for key in unknown_variables(service):
+            yield ("services", service.name, "environment", key), f"{service.name}: the variable {key} has no effect."
     network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
     for key, value in source.data.items():
         if key not in {"services", "version", "name"} and not key.startswith("x-") and (key, value) != ("networks", network):

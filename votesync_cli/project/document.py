@@ -25,29 +25,27 @@ _STANDARD = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", 
 
 
 class Document:
-    """What a compose file says, and those that `add` lays over it: `data`. Without an `environment`, variables stay as written.
+    """The `data` of compose files (name, text), each over those before it. Without an `environment`, variables stay as written.
 
     Raises: ComposeFileError.
     """
 
-    def __init__(self, text: str, file: str, environment: Mapping[str, str] | None = None) -> None:
-        self._environment = environment
-        self._files = [_File(text, file, environment)]
-        self._raw: Any = self._files[0].data
-        self.data: dict[str, Any] = settled(self._raw)
+    def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
+        self._files: list[_File] = []
+        raw = None
+        for name, text in files:
+            self._files.append(_File(text, name, environment))
+            try:
+                raw = merged(raw, self._files[-1].data)
+            except Conflict as conflict:
+                self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._files[0].name}.")
+        self.data: dict[str, Any] = settled(raw)
 
-    def add(self, text: str, file: str) -> None:
-        """Lay another file over what is there.
-
-        Raises: ComposeFileError.
-        """
-        above = _File(text, file, self._environment)
-        self._files.append(above)
-        try:
-            self._raw = merged(self._raw, above.data)
-        except Conflict as conflict:
-            self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._files[0].name}.")
-        self.data = settled(self._raw)
+    @property
+    def settings(self) -> Mapping[str, Any]:
+        """The content of `x-votesync`; nothing if it is not a mapping."""
+        settings = self.data.get("x-votesync")
+        return settings if isinstance(settings, dict) else {}
 
     def place(self, path: Path) -> tuple[str, int]:
         """The file and the line of what stands at `path`, or of the innermost thing around it that exists."""

@@ -10,13 +10,13 @@ import contextlib
 import itertools
 import os
 import shutil
-import subprocess
 import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.programs import output_of
 from votesync_cli.project.services import OUTPUT, ComposeProject, Service
 
 HISTORY = "history"
@@ -36,7 +36,7 @@ def person() -> tuple[int, int]:
     return platform.user()
 
 
-def owner_of(service: Service) -> tuple[int, int] | None:
+def user_of(service: Service) -> tuple[int, int] | None:
     """The user that a service runs as; None unless this is root, who alone can start processes for others."""
     uid, _, gid = service.user.partition(":")
     if not platform.is_root() or not uid.isdigit():
@@ -57,12 +57,10 @@ def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
     Raises: EnvironmentFault.
     """
     missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
-    try:
+    with using(path):
         path.mkdir(parents=True, exist_ok=True)
         for made in missing:
             give(made, owner)
-    except OSError as error:
-        raise unusable(path, error) from None
 
 
 def open_state_dir(directory: Path) -> str:
@@ -76,21 +74,12 @@ def open_state_dir(directory: Path) -> str:
         return ""
     with contextlib.suppress(EnvironmentFault):  # a full disk: the next `up` tries again
         write_file(ignore, "*\n")
-    if is_new or not _is_tracked(directory):
+    if is_new or not output_of(["git", "ls-files", "--", "."], cwd=directory):
         return ""
     return (
         f"Git tracks files in {directory.name}, which has journals and may have keys. Let it forget them, but not delete them:"
         f" git rm -r -q --cached {directory.name}"
     )
-
-
-def _is_tracked(directory: Path) -> bool:
-    """Whether a git repository has files of this directory."""
-    try:
-        tracked = subprocess.run(["git", "ls-files", "--", "."], cwd=directory, capture_output=True, check=False, timeout=5.0)
-    except (OSError, subprocess.SubprocessError):  # no git here
-        return False
-    return bool(tracked.stdout)
 
 
 def from_here(path: Path) -> Path:
@@ -100,10 +89,35 @@ def from_here(path: Path) -> Path:
 
 def unusable(path: Path, error: OSError) -> EnvironmentFault:
     """The error for a file or directory that cannot be read or written."""
-    return EnvironmentFault(
-        f"Cannot use {path}: {error.strerror or error}.",
-        "Make it writable (it may belong to root), free some disk space, or use another directory.",
-    )
+    hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
+    return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
+
+
+@contextlib.contextmanager
+def using(path: Path) -> Iterator[None]:
+    """Raise that error in place of an OSError of the block."""
+    try:
+        yield
+    except OSError as error:
+        raise unusable(path, error) from None
+
+
+@contextlib.contextmanager
+def replacing(path: Path) -> Iterator[Path]:
+    """A name to write a file under; when the block succeeds, that file replaces `path` atomically.
+
+    Raises: EnvironmentFault.
+    """
+    make_directory(path.parent)
+    draft = path.with_name(f".{os.urandom(6).hex()}.new")
+    try:
+        with using(path):
+            yield draft
+            give(draft)
+            draft.replace(path)
+    finally:
+        with contextlib.suppress(OSError):
+            draft.unlink()
 
 
 def write_file(path: Path, text: str) -> None:
@@ -111,16 +125,8 @@ def write_file(path: Path, text: str) -> None:
 
     Raises: EnvironmentFault.
     """
-    draft = path.with_name(f".{path.name}.{os.getpid()}.new")
-    try:
-        make_directory(path.parent)
+    with replacing(path) as draft:
         draft.write_text(text, encoding="utf-8", newline="\n")
-        give(draft)
-        draft.replace(path)
-    except OSError as error:
-        with contextlib.suppress(OSError):
-            draft.unlink()
-        raise unusable(path, error) from None
 
 
 @contextlib.contextmanager
@@ -134,10 +140,8 @@ def locked(path: Path, wait: float, busy: str) -> Iterator[None]:
     """
     deadline = time.monotonic() + wait
     while True:
-        try:
+        with using(path.parent):
             handle = _open_lock(path)
-        except OSError as error:
-            raise unusable(path.parent, error) from None
         try:
             if _take_lock(handle, path):
                 yield
@@ -194,7 +198,7 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
             f"Bring .votesync back (`git stash pop`, a backup). Or run {down}`votesync up --fresh`, which moves the file to"
             " output-<UTC time>.txt, or move it yourself.",
         )
-    gone = [node for node in fresh if node.id in marks]
+    gone = [node for node in fresh if f"node_{node.id}" in marks]
     can_go_on = 2 * len(gone) < len(project.nodes) and project.links is None
     if gone and (wait or not can_go_on):
         replaced = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in gone)])
@@ -205,8 +209,7 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
             + (f"put a new node in its place: {replaced}. To start over, {anew}" if can_go_on else anew),
         )
     members = _members(project)
-    has_changed = "first" in project.settings
-    if members is not None and members != len(project.nodes) and len(fresh) < len(project.nodes) and not has_changed:
+    if members is not None and members != len(project.nodes) and len(fresh) < len(project.nodes) and not project.has_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
             f"Use --nodes {members}, or run {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",
@@ -218,7 +221,7 @@ def check_majority(project: ComposeProject, running: Collection[str]) -> None:
 
     `running` are the nodes that run now, also those that the compose file no longer has. Raises: CheckFailed.
     """
-    if "first" not in project.settings:
+    if not project.has_changed:
         return
     wanted = {node.name for node in project.nodes}
     left = {path.parent.name for path in (project.state_dir / "data").glob("*/state")} - wanted
@@ -271,6 +274,11 @@ def started_with(state_dir: Path) -> int | None:
     return next(reversed(_noted(state_dir)), None)
 
 
+def timestamp() -> str:
+    """Now, for the names of files that are moved aside."""
+    return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+
+
 def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
     """Move the shared file, the histories, the marks and the journals aside; returns a sentence for each.
 
@@ -296,10 +304,8 @@ def remove_journals(project: ComposeProject) -> list[str]:
     inside = project.state_dir.resolve()
     removed = [path for path in _data_dirs(project).values() if path.exists() and inside in path.resolve().parents]
     for path in removed:
-        try:
+        with using(path):
             shutil.rmtree(path)
-        except OSError as error:
-            raise unusable(path, error) from None
     return list(map(str, removed))
 
 
@@ -309,7 +315,7 @@ def _moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
     for output in sorted({shared / OUTPUT, *shared.glob(f"node_*/{OUTPUT}"), *project.outputs.values()}):
         yield output, output.with_name(f"output-{stamp}.txt")
     yield shared / HISTORY, shared / f"{HISTORY}-{stamp}"
-    yield shared / MARKS / project.cluster, state / f"old-{stamp}" / "marks"
+    yield _marks(project), state / f"old-{stamp}" / "marks"
     yield state / "data" / MEMBERS, state / f"old-{stamp}" / MEMBERS
     for name, directory in _data_dirs(project).items():
         yield directory, state / f"old-{stamp}" / name
@@ -322,39 +328,32 @@ def _data_dirs(project: ComposeProject) -> dict[str, Path]:
     return left | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
 
 
-def _marked(project: ComposeProject) -> frozenset[int]:
-    """The ids of the nodes that have left their mark beside the shared file."""
-    try:
-        names = os.listdir(project.shared_dir / MARKS / project.cluster)
-    except OSError:
-        return frozenset()
-    marks = project.shared_dir / MARKS / project.cluster
-    ids = (name.removeprefix("node_") for name in names if name.startswith("node_") and not _is_replaced(marks / name))
-    return frozenset(int(text) for text in ids if text.isdigit())
+def _marks(project: ComposeProject) -> Path:
+    return project.shared_dir / MARKS / project.cluster
 
 
-def _is_replaced(mark: Path) -> bool:
-    """Whether another journal may take the place of the one that left this mark."""
-    try:
-        return mark.read_bytes() == REPLACED
-    except OSError:
-        return False
+def _marked(project: ComposeProject) -> set[str]:
+    """The marks beside the shared file, such as `node_0`, without those of journals that another one may replace."""
+    names = set[str]()
+    for mark in _marks(project).glob("node_*[0-9]") if os.access(_marks(project), os.R_OK) else ():
+        with contextlib.suppress(OSError):
+            if mark.read_bytes() == REPLACED:
+                continue
+        names.add(mark.name)
+    return names
 
 
-def retire(project: ComposeProject, name: str, node: int, stamp: str) -> None:
+def retire(project: ComposeProject, name: str, node: int) -> None:
     """Move the journal of a node that is no member any more aside: whoever comes to its place starts with an empty one.
 
     Raises: EnvironmentFault.
     """
-    journal, old = project.state_dir / "data" / name, project.state_dir / f"old-{stamp}" / name
-    mark = project.shared_dir / MARKS / project.cluster / f"node_{node}"
-    try:
+    journal, old = project.state_dir / "data" / name, project.state_dir / f"old-{timestamp()}" / name
+    mark = _marks(project) / f"node_{node}"
+    with using(journal):
         if journal.exists():
             make_directory(old.parent)
             journal.rename(old)
-    except OSError as error:
-        raise unusable(journal, error) from None
-    make_directory(mark.parent)  # whoever removed the shared directory removed the marks too
     write_file(mark, REPLACED.decode())
 
 
@@ -392,3 +391,9 @@ def _noted(state_dir: Path) -> list[int]:
 
 def _short(path: Path, project: ComposeProject) -> str:
     return str(path.relative_to(project.directory)) if path.is_relative_to(project.directory) else str(path)
+
+
+def forget_marks(project: ComposeProject) -> None:
+    """Without journals and without a shared file to protect, the marks would only prevent a new start."""
+    if project.services and not (project.output.exists() and project.output.stat().st_size):
+        shutil.rmtree(_marks(project), ignore_errors=True)

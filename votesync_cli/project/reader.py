@@ -16,7 +16,7 @@ from votesync_cli.durations import parse_duration
 from votesync_cli.project import merging
 from votesync_cli.project.document import FLATTEN, MEND, Document
 from votesync_cli.project.scalars import spelled
-from votesync_cli.project.services import Build, Healthcheck, Mount, Port, Role, Service
+from votesync_cli.project.services import Build, Healthcheck, Mount, Port, Role, Service, own_role
 from votesync_cli.project.sources import variables_of
 
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
@@ -246,13 +246,8 @@ def _env_files(fields: _Fields, directory: Path) -> Iterator[Path]:
 
 def _role(fields: _Fields, command: tuple[str, ...], variables: Mapping[str, str]) -> Role:
     """What a service is: one of votesync's own programs, or any program that is told its PEERS, which is a node."""
-    match command[command.index("node_runtime") + 1 :][:1] if "node_runtime" in command else ():
-        case ("node",):
-            return "node"
-        case ("client",):
-            return "client"
-        case ("links",):
-            return "links"
+    if role := own_role(command):
+        return role
     if "PEERS" in variables:
         return "node"
     problem = "it is neither a node, which has PEERS in its environment, nor one of votesync's clients"
@@ -283,13 +278,9 @@ def _healthcheck(fields: _Fields) -> Healthcheck | None:
         return None
     if words[:1] not in {("CMD",), ("CMD-SHELL",)} or len(words) < 2:
         fields.fail(f'`test` is {_shown(test)}, but it must be a list such as ["CMD", "python", …]', "test")
-    return Healthcheck(
-        test=words[1:] if words[0] == "CMD" else ("/bin/sh", "-c", words[1]),
-        interval=fields.get("interval", _seconds) or 30.0,
-        timeout=fields.get("timeout", _seconds) or 30.0,
-        start_period=fields.get("start_period", _seconds) or 0.0,
-        retries=fields.get("retries", _number) or 3,
-    )
+    readers = {"interval": _seconds, "timeout": _seconds, "start_period": _seconds, "retries": _number}
+    given: dict[str, Any] = {key: value for key, convert in readers.items() if (value := fields.get(key, convert))}
+    return Healthcheck(words[1:] if words[0] == "CMD" else ("/bin/sh", "-c", words[1]), **given)
 
 
 def _depends_on(fields: _Fields) -> dict[str, str]:

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from itertools import pairwise
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
 from votesync_cli.errors import UsageError
 
@@ -212,6 +213,11 @@ class ComposeProject:
         return self.build.args.get("BASE_IMAGE", "") if self.build is not None else ""
 
     @property
+    def has_changed(self) -> bool:
+        """Whether the cluster has, or is to have, other members than it started with."""
+        return "first" in self.settings
+
+    @property
     def has_copies(self) -> bool:
         """Whether each node has a copy of the file, instead of one that all share."""
         return self.nodes[0].environment.get("FILE") == "copies"
@@ -270,6 +276,11 @@ class ComposeProject:
         if service.role != "node":
             raise UsageError(f"{service.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
         return service
+
+
+def own_role(command: Sequence[str]) -> Role | None:
+    """Which of votesync's own programs a command runs, if any."""
+    return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
 
 
 def _resolved(path: Path) -> str:

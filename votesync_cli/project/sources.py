@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from votesync_cli.errors import ComposeFileError, EnvironmentFault
-from votesync_cli.project.variables import BadLine, read_variables
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.project.variables import read_variables
 
 DEFAULT_FILE = "compose.yml"  # what votesync writes where there is none
-NAMES = ("compose.yaml", DEFAULT_FILE, "docker-compose.yml", "docker-compose.yaml")
+FILE_NAMES = ("compose.yaml", DEFAULT_FILE, "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = (
     "compose.override.yml",
     "compose.override.yaml",
@@ -57,7 +57,7 @@ def find(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
         parts = named.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
         files = [_absolute(here, part) for part in parts if part] or [here / DEFAULT_FILE]
     if not files:
-        there, over = ([here / name for name in names if (here / name).exists()] for names in (NAMES, OVERRIDES))
+        there, over = ([here / name for name in names if (here / name).exists()] for names in (FILE_NAMES, OVERRIDES))
         files = [*(there or [here / DEFAULT_FILE])[:1], *over[:1]]
         if len(there) > 1:
             note = f"{there[1].name} is ignored, because docker compose prefers {there[0].name}."
@@ -95,11 +95,6 @@ def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str
     Raises: ComposeFileError, EnvironmentFault.
     """
     try:
-        variables = read_variables(path.read_text(encoding="utf-8", errors="surrogateescape"), environment.get, before)
+        return read_variables(path.read_text(encoding="utf-8", errors="surrogateescape"), path.name, environment.get, before)
     except OSError as error:
         raise EnvironmentFault(f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or remove it.") from None
-    if isinstance(variables, BadLine):
-        raise ComposeFileError(
-            path.name, variables.line, f"{variables.problem}.", "docker compose cannot read that line either."
-        )
-    return variables

@@ -20,7 +20,7 @@ CLIENT_PORT = 5000
 PEER_PORT = 6000
 LINK_PORT = 7000  # plus 100 times the id of the node that speaks, plus the id of the one that listens
 LOOPBACK = "127.0.0.1"
-KEYS = "/tls"  # where services see their certificates
+TLS_DIR = "/tls"  # where services see their certificates
 LINKS = "links"  # the name of the service
 MOST_LINKED = 16  # nodes: each has a link to every other one
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
@@ -181,8 +181,8 @@ class ClusterSpec(Tunables):
             faults_allowed=self.takes_faults,
             tunables=self,
             keep=self.keep,
-            tls=TlsFiles(f"{KEYS}/ca.pem", f"{KEYS}/cert.pem", f"{KEYS}/key.pem") if self.is_secured else None,
-            token_file=f"{KEYS}/token" if self.is_secured else None,
+            tls=TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem") if self.is_secured else None,
+            token_file=f"{TLS_DIR}/token" if self.is_secured else None,
             has_copy=self.copies,
             marks_dir="/shared/.votesync" if self.copies else None,  # a copy that is lost must not take them with it
         )
@@ -199,7 +199,7 @@ class ClusterSpec(Tunables):
             "RATE": f"{self.pace:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
-            **({"TLS_CA": f"{KEYS}/ca.pem", "CLIENT_TOKEN_FILE": f"{KEYS}/token"} if self.is_secured else {}),
+            **({"TLS_CA": f"{TLS_DIR}/ca.pem", "CLIENT_TOKEN_FILE": f"{TLS_DIR}/token"} if self.is_secured else {}),
         }
 
     @property

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
+
+from votesync_cli.errors import ComposeFileError
 
 Lookup = Callable[[str], str | None]
 
@@ -12,6 +13,8 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _HOW = re.compile(r":?[-+?]")
 _BLANK = " \t\v\f\r\x85\xa0"  # a line break is none
 _KEY = re.compile(rf"(?:export[{_BLANK}]+)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
+_GAP = re.compile(r"(?:\s|#.*)*+(?=.)")  # empty lines and comments before a statement
+_NOR_COMPOSE = "docker compose cannot read that line either."
 _ESCAPED = re.compile(r"\\(?:([abfnrtv$\"\\])|0([0-7]{1,3}))")
 _MEANING = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$", '"': '"', "\\": "\\"}
 
@@ -22,13 +25,6 @@ class Unset(Exception):
     def __init__(self, name: str, why: str) -> None:
         super().__init__(f"the variable {name} is not set: {why or 'it is required'}")
         self.name = name
-
-
-class BadLine(NamedTuple):
-    """What is wrong with a file of variables, and where."""
-
-    line: int
-    problem: str
 
 
 def substituted(text: str, lookup: Lookup) -> str:
@@ -83,10 +79,10 @@ def _expanded(inner: str, lookup: Lookup) -> str:
     return replacement or ""
 
 
-def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict[str, str] | BadLine:
+def read_variables(text: str, file: str, lookup: Lookup, before: Mapping[str, str]) -> dict[str, str]:
     """The variables that a file sets, in compose's own dialect, with those of the files `before` it.
 
-    Where the file uses variables, what `lookup` finds counts more.
+    Where the file uses variables, what `lookup` finds counts more. Raises: ComposeFileError.
     """
     variables = dict(before)
 
@@ -94,12 +90,13 @@ def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict
         return variables.get(name) if (value := lookup(name)) is None else value
 
     text, at = text.removeprefix("\ufeff"), 0
-    while (at := _statement(text, at)) < len(text):
+    while gap := _GAP.match(text, at):
+        at = gap.end()
         key = _KEY.match(text, at)
         name = key[1].rstrip() if key is not None else ""
         line = text.count("\n", 0, at) + 1
         if key is None or any(blank in name for blank in _BLANK):
-            return BadLine(line, "this is not NAME=value")
+            raise ComposeFileError(file, line, "this is not NAME=value.", _NOR_COMPOSE)
         at = key.end()
         if key[2] not in {"=", ":"}:  # a name alone passes on what is set
             if (value := lookup(name)) is not None:
@@ -108,15 +105,8 @@ def read_variables(text: str, lookup: Lookup, before: Mapping[str, str]) -> dict
         try:
             variables[name], at = _value(text, at, value_of)
         except (Unset, ValueError) as error:
-            return BadLine(line, str(error))
+            raise ComposeFileError(file, line, f"{error}.", _NOR_COMPOSE) from None
     return variables
-
-
-def _statement(text: str, at: int) -> int:
-    """Where the next line begins that is neither empty nor a comment."""
-    while at < len(text) and (text[at].isspace() or text[at] == "#"):
-        at = (text.find("\n", at) + 1 or len(text)) if text[at] == "#" else at + 1
-    return at
 
 
 def _value(text: str, at: int, lookup: Lookup) -> tuple[str, int]:

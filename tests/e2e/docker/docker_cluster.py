@@ -2,13 +2,11 @@
 
 import json
 import subprocess
-from pathlib import Path
 
 from tests.e2e.workspace import Workspace
 from tests.waiting import until
 from votesync_cli.errors import CommandFailed, TimedOut
 
-ROOT = Path(__file__).resolve().parents[3]
 LABEL = "com.docker.compose.project"
 
 
@@ -41,29 +39,10 @@ class Cluster(Workspace):
     def __init__(self, directory, project, base_image):
         super().__init__(directory, COMPOSE_PROJECT_NAME=project, VOTESYNC_BASE_IMAGE=base_image)
 
-    def begin(self, *words):
-        """Start a verb without waiting for it; its streams are pipes."""
-        return subprocess.Popen(
-            self.command(*words),
-            cwd=self.directory,
-            env=self.environment,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-
     def compose(self, *words):
-        """docker-compose on the same file; what it prints."""
-        done = subprocess.run(
-            ["docker-compose", "-f", "compose.yml", *words],
-            cwd=self.directory,
-            env=self.environment,
-            capture_output=True,
-            text=True,
-            timeout=180,
-            check=False,
-        )
+        """docker-compose in the same directory; what it prints."""
+        command = ["docker-compose", *words]
+        done = subprocess.run(command, cwd=self.directory, env=self.environment, capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr
 
@@ -83,12 +62,10 @@ class Cluster(Workspace):
 
     def leader(self, nodes=5):
         """The node that leads now."""
-        found = []
 
         def look():
             rows = self.rows("status")
-            found[:] = [int(row["node"]) for row in rows if row.get("role") == "leader" and row.get("state") == "running"]
-            return len(rows) == nodes and len(found) == 1
+            leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("state") == "running"]
+            return len(rows) == nodes and len(leaders) == 1 and leaders
 
-        until(look, "one node leads")
-        return found[0]
+        return until(look, "one node leads")[0]

@@ -21,10 +21,7 @@ def test_a_partition_and_a_chaos_run(make_cluster):
     statuses = json.loads(cluster.cli("fault", "list", "--json").stdout.splitlines()[0])
     assert statuses["kind"] == "cut"
 
-    def only_the_majority_is_well():
-        return healthy(cluster) == {1, 2}
-
-    until(only_the_majority_is_well, "the one that is cut off knows it")
+    until(lambda: healthy(cluster) == {1, 2}, "the one that is cut off knows it")
     cluster.cli("fault", "heal")
     until(lambda: healthy(cluster) == {0, 1, 2}, "all are well")
     done = cluster.cli("chaos", "--seed", "5", "--for", "15s")

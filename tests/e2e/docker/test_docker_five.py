@@ -6,6 +6,7 @@ The tests share one cluster and leave every node running.
 import json
 import signal
 import socket
+import subprocess
 import time
 
 import pytest
@@ -38,27 +39,27 @@ def test_a_container_is_hardened_as_configured(five):
 def test_only_the_mounted_directories_are_writable_inside(five, engine):
     script = "id -u; grep -E '^(CapEff|NoNewPrivs)' /proc/self/status; touch /opt/votesync/x; touch /shared/x && rm /shared/x"
     done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", script])
-    said = done.stdout.decode().split()
-    assert said[0] == five.project.services[0].user.partition(":")[0]
-    assert said[2] == "0000000000000000"
-    assert said[4] == "1"
+    words = done.stdout.decode().split()
+    assert words[0] == five.project.services[0].user.partition(":")[0]
+    assert words[2] == "0000000000000000"
+    assert words[4] == "1"
     assert b"Read-only file system" in done.stderr
     assert done.code == 0
 
 
 def test_a_container_has_the_labels_of_compose_and_votesync(five):
     node, client = five.inspect("cluster_sync_2"), five.inspect("client_2")
-    said = node["Config"]["Labels"]
+    labels = node["Config"]["Labels"]
     assert node["Name"] == f"/{five.name}-cluster_sync_2-1"
-    assert said["com.docker.compose.project"] == five.name
-    assert said["com.docker.compose.service"] == "cluster_sync_2"
-    assert said["com.docker.compose.container-number"] == "1"
-    assert said["com.docker.compose.oneoff"] == "False"
-    assert said["com.docker.compose.project.working_dir"] == str(five.directory)
-    assert said["com.docker.compose.project.config_files"] == str(five.directory / "compose.yml")
-    assert said["com.docker.compose.image"] == node["Image"]
-    assert len(said["com.docker.compose.config-hash"]) == 64
-    assert (said["io.votesync.role"], said["io.votesync.id"]) == ("node", "1")
+    assert labels["com.docker.compose.project"] == five.name
+    assert labels["com.docker.compose.service"] == "cluster_sync_2"
+    assert labels["com.docker.compose.container-number"] == "1"
+    assert labels["com.docker.compose.oneoff"] == "False"
+    assert labels["com.docker.compose.project.working_dir"] == str(five.directory)
+    assert labels["com.docker.compose.project.config_files"] == str(five.directory / "compose.yml")
+    assert labels["com.docker.compose.image"] == node["Image"]
+    assert len(labels["com.docker.compose.config-hash"]) == 64
+    assert (labels["io.votesync.role"], labels["io.votesync.id"]) == ("node", "1")
     assert client["Config"]["Labels"]["com.docker.compose.depends_on"] == "cluster_sync_2:service_healthy:false"
     network = json.loads(docker("network", "inspect", f"{five.name}_default"))[0]
     assert network["Labels"]["com.docker.compose.network"] == "default"
@@ -67,9 +68,9 @@ def test_a_container_has_the_labels_of_compose_and_votesync(five):
 
 
 def test_the_healthcheck_is_that_of_the_file(five):
-    said = five.inspect("cluster_sync_1")["Config"]["Healthcheck"]
-    assert said["Test"] == ["CMD", "python", "-m", "node_runtime", "ctl", "health"]
-    assert (said["Interval"], said["Timeout"], said["StartPeriod"]) == (5_000_000_000, 5_000_000_000, 60_000_000_000)
+    check = five.inspect("cluster_sync_1")["Config"]["Healthcheck"]
+    assert check["Test"] == ["CMD", "python", "-m", "node_runtime", "ctl", "health"]
+    assert (check["Interval"], check["Timeout"], check["StartPeriod"]) == (5_000_000_000, 5_000_000_000, 60_000_000_000)
 
 
 def test_ps_and_status_show_five_nodes_and_five_clients(five):
@@ -90,7 +91,7 @@ def test_the_clients_messages_are_in_the_file_and_it_passes_verify(five):
 
 def test_sent_lines_are_written_once(five):
     five.cli("send", "--node", "3", "hello from outside")
-    with five.begin("send") as lines:
+    with five.begin("send", stdin=subprocess.PIPE) as lines:
         lines.communicate("one line\nanother line\n", timeout=LIMIT)
     assert lines.returncode == 0
     data = five.output.read_text()
@@ -99,17 +100,17 @@ def test_sent_lines_are_written_once(five):
 
 
 def test_tail_shows_the_votes_of_finished_rounds(five):
-    rows = [json.loads(line) for line in five.cli("tail", "--no-follow", "--json").stdout.splitlines()]
+    rows = five.rows("tail", "--no-follow")
     assert len(rows) > 10
 
 
 @pytest.mark.long
 def test_ctrl_c_stops_tail_but_not_the_cluster(five):
-    tail = five.begin("tail", "--json")
+    tail = five.begin("tail", "--json", stdout=subprocess.PIPE)
     assert tail.stdout.readline(), "it shows something"
     tail.send_signal(signal.SIGINT)
-    _, said = tail.communicate(timeout=LIMIT)
-    assert "Traceback" not in said
+    _, stderr = tail.communicate(timeout=LIMIT)
+    assert "Traceback" not in stderr
     assert tail.returncode in {0, 130}
     assert all(row["state"] == "running" for row in five.rows("ps") if row["role"] == "node")
 
@@ -127,7 +128,6 @@ def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
     data_dir = five.project.service(name).data_dir
-    assert data_dir is not None
     assert not [path for path in data_dir.rglob("*") if path.is_socket()], "mounts of other systems take no sockets"
 
 
@@ -162,7 +162,7 @@ def test_the_cluster_survives_the_kill_and_return_of_its_leader(five, engine):
     old = five.leader()
     five.cli("kill", str(old))
     assert five.inspect(f"cluster_sync_{old + 1}")["State"]["ExitCode"] == 137
-    until(lambda: _leader_other_than(five, old) is not None, "another node leads")
+    until(lambda: five.leader() != old, "another node leads")
     five.cli("send", "--node", str((old + 1) % 5), "after the leader died")
     assert "message: after the leader died\n" in five.output.read_text()
     five.cli("start", str(old))
@@ -208,8 +208,8 @@ def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
     until(lambda: all(five.inspect(name)["State"]["Health"]["Status"] == "healthy" for name in nodes), "the nodes are healthy")
     assert five.compose("ps").count("Up (healthy)") == 5
     before = {name: five.inspect(name)["Id"] for name in names}
-    said = five.compose("up", "-d")
-    assert said.count("is up-to-date") == 5
+    output = five.compose("up", "-d")
+    assert output.count("is up-to-date") == 5
     assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was made anew"
 
 
@@ -223,8 +223,3 @@ def test_a_second_up_finds_nothing_to_do_and_builds_nothing(five):
 def test_the_file_still_passes_verify(five):
     five.cli("wait", "--timeout", "60")
     assert "FAIL" not in five.cli("verify").stdout
-
-
-def _leader_other_than(five, old):
-    rows = [row for row in five.rows("status") if row.get("role") == "leader" and row["node"] != old]
-    return int(rows[0]["node"]) if rows else None

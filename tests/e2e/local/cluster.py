@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import subprocess
 import sys
 import threading
 from collections import defaultdict
@@ -35,18 +34,6 @@ class Cluster(Workspace):
 
     # --- the command line ---
 
-    def begin(self, *words, **more):
-        """Start a verb without waiting for it; its stderr is a pipe."""
-        return subprocess.Popen(
-            self.command(*words),
-            cwd=self.directory,
-            env=self.environment,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-            text=True,
-            **more,
-        )
-
     def up(self, *words):
         """`votesync up` on the local engine."""
         self.cli("up", "--engine", "local", "--nodes", str(self.nodes), *words)
@@ -77,16 +64,14 @@ class Cluster(Workspace):
 
     def leader(self):
         """The node that leads now."""
-        found = []
 
         def look():
-            found[:] = [
-                node for node in range(self.nodes) if (said := self.status(node)).get("role") == "leader" and said["healthy"]
+            leaders = [
+                node for node in range(self.nodes) if {"role": "leader", "healthy": True}.items() <= self.status(node).items()
             ]
-            return len(found) == 1
+            return len(leaders) == 1 and leaders
 
-        until(look, "one node leads")
-        return found[0]
+        return until(look, "one node leads")[0]
 
     def has_caught_up(self, node):
         """Whether a node follows a leader and has decided what the leader has, or leads itself."""
@@ -98,8 +83,8 @@ class Cluster(Workspace):
     def events(self, node, kind):
         """A node's vote events of one kind."""
         lines = self.engine.logs(self.project, [f"cluster_sync_{node + 1}"], follow=False, since=None)
-        found = (votelog.decode(line.line) for line in lines)
-        return [event for event in found if event is not None and event["event"] == kind]
+        events = (votelog.decode(line.line) for line in lines)
+        return [event for event in events if event is not None and event["event"] == kind]
 
     def processes(self):
         """The pids of all that runs for this project, its supervisors too, as /proc knows it."""
@@ -131,11 +116,13 @@ class Cluster(Workspace):
         return self.directory / "shared_data" / "history" / f"client_{client + 1}.jsonl"
 
     def _is_at_rest(self):
-        told = [self.status(node) for node in range(self.nodes)]
-        if not all(said.get("healthy") for said in told):
+        statuses = [self.status(node) for node in range(self.nodes)]
+        if not all(status.get("healthy") for status in statuses):
             return False
-        decided = told[0]["decided"]
-        return {(said["last"], said["decided"], said["written"]) for said in told} == {(decided, decided, len(self.data()))}
+        decided = statuses[0]["decided"]
+        return {(status["last"], status["decided"], status["written"]) for status in statuses} == {
+            (decided, decided, len(self.data()))
+        }
 
     def await_clients(self):
         """`votesync wait`: every client has ended with 0."""
@@ -193,7 +180,7 @@ def processes_of(directory):
 def use_own_ports(file):
     """Change a compose file to ports at which no other cluster starts; one could take the port of a node that is down."""
     ports = defaultdict(free_port)
-    file.write_text(re.sub(r'(?<=[:"])[56]0\d\d\b', lambda found: str(ports[found[0]]), file.read_text()))
+    file.write_text(re.sub(r'(?<=[:"])[56]0\d\d\b', lambda match: str(ports[match[0]]), file.read_text()))
 
 
 class Watcher:

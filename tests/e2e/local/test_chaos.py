@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from tests.cli import votesync
+
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])
 def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
@@ -47,11 +49,7 @@ def test_without_load_the_verdict_is_inconclusive(make_cluster):
     assert any("no client sent anything" in doubt for doubt in verdict["doubts"])
 
 
-def test_without_fault_injection_chaos_stops_and_dry_run_shows_the_schedule(make_cluster):
-    cluster = make_cluster("sound", 3)
-    cluster.up("--messages", "5", "--no-faults")
-    assert "Fault injection is off" in cluster.cli("chaos", "--for", "2s", code=1).stderr
-    assert "--kinds cannot be" in cluster.cli("chaos", "--kinds", "meteor", code=2).stderr
-    first = cluster.cli("chaos", "--seed", "4", "--dry-run").stdout
-    assert first == cluster.cli("chaos", "--seed", "4", "--dry-run").stdout
-    assert first.startswith("Seed 4: ")
+def test_a_dry_run_shows_the_schedule(tmp_path):
+    assert "--kinds cannot be" in votesync(tmp_path, "chaos", "--kinds", "meteor", code=2).stderr
+    (schedule,) = {votesync(tmp_path, "chaos", "--seed", "4", "--dry-run").stdout for _ in range(2)}
+    assert schedule.startswith("Seed 4: ")

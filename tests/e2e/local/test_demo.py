@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli import python
 from tests.e2e.local.cluster import ROOT, Cluster, processes_of
 from tests.waiting import LIMIT, until
-from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.lab.demo.scenarios import DEMOS
 
 COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -21,28 +22,24 @@ ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
 def demo(*words, code=0):
     """Run it to its end; what it says."""
-    done = subprocess.run([*COMMAND, *words], env=ENVIRONMENT, capture_output=True, text=True, timeout=300, check=False)
-    said = done.stdout + done.stderr
-    assert done.returncode == code, said
-    assert "Traceback" not in said
-    return said
+    done = python(*COMMAND[1:], *words, code=code, timeout=300)
+    assert "Traceback" not in done.stdout
+    return done.stdout + done.stderr
 
 
-def place_of(said):
+def place_of(transcript):
     """The directory that a demo had for itself."""
-    found = re.search(r"(demo-\w+): 5 nodes", said)
-    assert found is not None, said
-    return Path(tempfile.gettempdir()) / found[1]
+    match = re.search(r"(demo-\w+): 5 nodes", transcript)
+    assert match is not None, transcript
+    return Path(tempfile.gettempdir()) / match[1]
 
 
-@pytest.mark.parametrize(
-    "name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in SCENARIOS]
-)
+@pytest.mark.parametrize("name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in DEMOS])
 def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
-    said = demo(name)
-    assert " 11 rules (" in said
-    assert "FAIL" not in said.replace("would be a FAIL", "")
-    place = place_of(said)
+    transcript = demo(name)
+    assert " 11 rules (" in transcript
+    assert "FAIL" not in transcript.replace("would be a FAIL", "")
+    place = place_of(transcript)
     assert not place.exists()
     assert processes_of(place) == []
 
@@ -107,9 +104,9 @@ def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path):
         until(lambda: len(cluster.data()) > 1000, "messages are written")
         with cluster.output.open("r+b") as file:
             file.write(b"somebody else was here")
-        said = process.stderr.read()
+        stderr = process.stderr.read()
         assert process.wait(LIMIT) == 1
-    assert "The demo cannot go on: `votesync verify` ended with exit code 1." in said
+    assert "The demo cannot go on: `votesync verify` ended with exit code 1." in stderr
     assert cluster.processes() == []
 
 
@@ -119,15 +116,15 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
     directory.mkdir()
     (directory / "letter.txt").write_text("keep me", "utf-8")
     for before in (False, True):
-        said = demo("vote", "dead-leader", "--auto", "--engine", "local", "--directory", str(directory))
-        assert ("Moved shared_data/output.txt to shared_data/output-" in said) is before
-        votes = said[said.index("$ votesync kill") :]
+        transcript = demo("vote", "dead-leader", "--auto", "--engine", "local", "--directory", str(directory))
+        assert ("Moved shared_data/output.txt to shared_data/output-" in transcript) is before
+        votes = transcript[transcript.index("$ votesync kill") :]
         assert "leads term" in votes[votes.index("lost node") :], (
             "the loss of the leader and the election stand among the votes"
         )
-        assert said.count(" 11 rules (") == 2
-        assert "removed 10 services" in said
-        assert f"The result is {directory}/shared_data/output.txt" in said
+        assert transcript.count(" 11 rules (") == 2
+        assert "removed 10 services" in transcript
+        assert f"The result is {directory}/shared_data/output.txt" in transcript
         assert Cluster(directory, 5).processes() == []
     outputs = list((directory / "shared_data").glob("output*.txt"))
     assert len(outputs) == 2
@@ -139,8 +136,8 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
 def test_what_the_demo_says_to_try_next_works_as_it_is(tmp_path):
     """Pasted into a shell, in a directory with a space."""
     directory = tmp_path / "a demo"
-    said = demo("retry", "--directory", str(directory))
-    lines = [line for line in said[said.index("Try next:") :].splitlines() if line.startswith("  ")]
+    transcript = demo("retry", "--directory", str(directory))
+    lines = [line for line in transcript[transcript.index("Try next:") :].splitlines() if line.startswith("  ")]
     script = "\n".join(line for line in lines if "votesync top" not in line)
     try:
         done = subprocess.run(

@@ -14,8 +14,8 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
     cluster.up("--messages", "20", "--tls")
     access = tmp_path / "team.votesync"
     access.write_text(cluster.cli("access").stdout)
-    said = json.loads(access.read_text())
-    assert sorted(said["nodes"]) == ["0", "1", "2"]
+    facts = json.loads(access.read_text())
+    assert sorted(facts["nodes"]) == ["0", "1", "2"]
 
     elsewhere = tmp_path / "elsewhere"  # no compose file, no Docker: only the file
     elsewhere.mkdir()
@@ -23,7 +23,7 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
     assert [json.loads(line)["seq"] for line in sent.stdout.splitlines()] == [1, 2]
     assert b"message: from afar\n" in cluster.data()
 
-    address = parse_peers("node", f"0={said['nodes']['0']}")[0]
+    address = parse_peers("node", f"0={facts['nodes']['0']}")[0]
     with socket.create_connection((address.host, address.port)) as plain:
         plain.sendall(b'{"op":"status"}\n')
         assert b"ok" not in plain.recv(1000)
@@ -42,9 +42,9 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
 def test_a_wrong_token_is_refused_at_once_with_a_reason(make_cluster, tmp_path):
     cluster = make_cluster("token", 1)
     cluster.up("--clients", "0", "--tls")
-    said = json.loads(cluster.cli("access").stdout)
+    facts = json.loads(cluster.cli("access").stdout)
     access = tmp_path / "team.votesync"
-    access.write_text(json.dumps(said | {"token": "not the token of this cluster"}))
+    access.write_text(json.dumps(facts | {"token": "not the token of this cluster"}))
     assert "this is not the token of this cluster" in cluster.cli("send", "--access", str(access), "x", code=1).stdout
     assert b"message: x\n" not in cluster.data()
 

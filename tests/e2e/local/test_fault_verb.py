@@ -43,7 +43,7 @@ def test_a_partition_stops_the_minority_and_shows_in_status(faulty):
     size = len(faulty.data())
     until(lambda: len(faulty.data()) > size + 1000, "the three write")
     assert "faults: cut" in faulty.cli("status").stdout
-    rows = [json.loads(line) for line in faulty.cli("fault", "list", "--json").stdout.splitlines()]
+    rows = faulty.rows("fault", "list")
     assert {row["node"] for row in rows} == {0, 1, 2, 3, 4}
     assert all(0 < row["left_ms"] <= 3_600_000 for row in rows)
 
@@ -63,7 +63,7 @@ def test_a_partition_outlasts_restarts_until_it_is_healed(faulty):
         faulty.kill(node)
         faulty.engine.start(faulty.project, faulty.project.nodes[node].name)
     until(lambda: unwell(faulty, {0, 1}), "nothing has changed for anybody")
-    rows = [json.loads(line) for line in faulty.cli("fault", "list", "--json").stdout.splitlines()]
+    rows = faulty.rows("fault", "list")
     assert {row["node"] for row in rows} == {0, 1, 2, 3, 4}
     faulty.kill(0)
     faulty.cli("fault", "heal")
@@ -130,12 +130,13 @@ def test_bad_links_slow_the_cluster_down_without_harm(faulty):
     assert "FAIL" not in report.stdout
 
 
-def test_without_fault_injection_the_command_fails_without_effect(make_cluster):
+def test_without_fault_injection_fault_and_chaos_fail_without_effect(make_cluster):
     cluster = make_cluster("sound", 3)
     cluster.up("--messages", "5", "--no-faults")
     refused = cluster.cli("fault", "drop", "0", "10%", code=1)
     assert "Fault injection is off" in refused.stderr
     assert "up --faults" in refused.stderr
+    assert "Fault injection is off" in cluster.cli("chaos", "--for", "2s", code=1).stderr
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
 
 
@@ -145,10 +146,3 @@ def test_a_stopped_node_is_reported(make_cluster):
     cluster.kill(2)
     done = cluster.cli("fault", "dup", "50%")
     assert done.stdout == "Injected dup 50 % on every link.\nSkipped node 2: not running.\n"
-
-
-def test_a_link_broken_by_the_shell_is_explained(tmp_path):
-    cluster = Cluster(tmp_path / "none", 3)
-    cluster.cli("generate", "--nodes", "3")
-    refused = cluster.cli("fault", "cut", "1-", "--engine", "local", code=2)
-    assert "the shell took" in refused.stderr

@@ -63,6 +63,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     assert "3 of 3 nodes healthy" in run("top", "--plain").stdout
     assert "do not say which of them is the leader" in run("kill", "leader", code=1).stderr
     assert "This is what they print" in run("tail", "--no-follow").stderr
+    assert "only on votesync's own nodes" in run("chaos", "--kinds", "skew", code=2).stderr
     run("kill", "2")
     run("fault", "delay", "0", "1ms")
     assert "faults: delay" in run("status").stdout
@@ -81,8 +82,8 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
 
 @pytest.mark.long
 def test_chaos_needs_no_leader(running):
-    told = votesync(running, "chaos", "--for", "5s", "--seed", "1", "--kinds", "kill,pause,partition,delay", code=None)
-    assert "there is no leader" not in told.stderr
+    done = votesync(running, "chaos", "--for", "5s", "--seed", "1", "--kinds", "kill,pause,partition,delay", code=None)
+    assert "there is no leader" not in done.stderr
 
 
 def rows(text):

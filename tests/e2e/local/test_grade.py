@@ -21,23 +21,23 @@ def graded(directory, *words, code):
 
 @pytest.mark.long
 def test_the_own_node_survives_dead_writers(tmp_path):
-    found = graded(tmp_path, "--scenario", "dead-writer", "--seed", "1", code=0)
-    assert {row["grade"] for row in found.values()} == {"kept"}
-    assert {"minority", "recovery", "no-loss", "one-writer"} <= set(found)
+    grades = graded(tmp_path, "--scenario", "dead-writer", "--seed", "1", code=0)
+    assert {row["grade"] for row in grades.values()} == {"kept"}
+    assert {"minority", "recovery", "no-loss", "one-writer"} <= set(grades)
 
 
 def test_an_answer_before_the_message_is_written_is_found(tmp_path):
-    found = graded(tmp_path, NAIVE, "--scenario", "one-client", "--seed", "1", "--junit", "grade.xml", code=1)
-    assert {promise for promise, row in found.items() if row["grade"] == "broken"} == {"no-loss"}
-    assert {"sent", "answered"} <= {line["kind"] for line in found["no-loss"]["counterexample"]["lines"]}
+    grades = graded(tmp_path, NAIVE, "--scenario", "one-client", "--seed", "1", "--junit", "grade.xml", code=1)
+    assert {promise for promise, row in grades.items() if row["grade"] == "broken"} == {"no-loss"}
+    assert {"sent", "answered"} <= {line["kind"] for line in grades["no-loss"]["counterexample"]["lines"]}
     assert '<testcase classname="no-loss" name="one-client"' in (tmp_path / "grade.xml").read_text("utf-8")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("scenario", "promise"), [("equal-times", "answered"), ("dead-node", "minority")])
 def test_a_node_that_waits_for_ever_is_found_though_it_answers_at_once(tmp_path, scenario, promise):
-    found = graded(tmp_path, NAIVE, "--scenario", scenario, "--seed", "1", code=1)
-    assert found[promise]["grade"] == "broken"
+    grades = graded(tmp_path, NAIVE, "--scenario", scenario, "--seed", "1", code=1)
+    assert grades[promise]["grade"] == "broken"
 
 
 def test_a_command_needs_no_quotes_and_its_runs_are_counted(tmp_path):

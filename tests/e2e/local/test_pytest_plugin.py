@@ -66,14 +66,14 @@ def test_it_is_no_node_of_votesync(votesync):
 def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     file = tmp_path / "test_failing.py"
     file.write_text(FAILING)
-    said = run(file, tmp_path).stdout
-    assert "2 failed, 1 passed" in said, said
-    error, violation = said.partition("= FAILURES =")[2].split("\n____")[1:]
+    report = run(file, tmp_path).stdout
+    assert "2 failed, 1 passed" in report, report
+    error, violation = report.partition("= FAILURES =")[2].split("\n____")[1:]
     assert "There is no node 7 in compose.yml.\nE       Node ids go from 0 to 0." in error
     assert "passes 10 of 11 rules" in error
     assert "leads term 1" in error
     assert "no-loss: message 1 of session send-" in violation
     assert "| Mensagem: client send-" in violation
-    assert "cluster.py" not in said, "the frames of votesync tell nobody anything"
+    assert "cluster.py" not in report, "the frames of votesync tell nobody anything"
     kept = {path.resolve() for path in tmp_path.glob("runs/*/votesync-*/.votesync/runs/latest/votes")}
     assert len(kept) == 2, "the evidence of the failures, and of nothing else"

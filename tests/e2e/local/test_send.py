@@ -7,10 +7,7 @@ import subprocess
 def test_each_typed_line_is_answered_immediately(make_cluster):
     cluster = make_cluster("talk", 1)
     cluster.up("--messages", "1")
-    words = cluster.command("send", "--json")
-    with subprocess.Popen(
-        words, cwd=cluster.directory, env=cluster.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    ) as sending:
+    with cluster.begin("send", "--json", stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sending:
         for number in (1, 2, 3):
             sending.stdin.write(f"{number}\n")
             sending.stdin.flush()

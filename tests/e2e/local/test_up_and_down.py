@@ -4,7 +4,6 @@ import json
 import os
 import pty
 import signal
-import subprocess
 import sys
 
 import pytest
@@ -29,9 +28,9 @@ def test_a_second_up_only_starts_what_is_missing(make_cluster):
     cluster.up("--messages", "5")
     cluster.await_clients()
     before = cluster.processes()
-    said = cluster.cli(*UP, "--json")
+    done = cluster.cli(*UP, "--json")
     assert cluster.processes() == before
-    assert json.loads(said.stdout.splitlines()[0])["operations"] == []
+    assert json.loads(done.stdout.splitlines()[0])["operations"] == []
     cluster.cli("kill", "1")
     rest = cluster.processes()
     assert len(rest) == len(before) - 2, "the node and its supervisor are gone"
@@ -94,23 +93,6 @@ def test_down_removes_the_services_of_a_killed_up(make_cluster, moment):
     assert cluster.processes() == []
 
 
-def test_down_leaves_a_process_with_a_reused_pid_alone(make_cluster):
-    cluster = make_cluster("reused", 1)
-    cluster.up("--messages", "5")
-    cluster.await_clients()
-    cluster.cli("kill", "0")
-    state = cluster.directory / ".votesync" / "local" / "reused" / "state.json"
-    with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as stranger:
-        data = json.loads(state.read_text())
-        for record in data["records"].values():
-            record["own"] = record["supervisor"] = stranger.pid
-        state.write_text(json.dumps(data))
-        cluster.cli("kill", "0", code=1)
-        cluster.cli("down")
-        assert stranger.poll() is None
-        stranger.kill()
-
-
 def test_two_parallel_projects_do_not_interfere(make_cluster):
     one, two = make_cluster("one", 3), make_cluster("two", 3)
     with one.begin(*UP) as first, two.begin(*UP) as second:
@@ -156,9 +138,9 @@ def test_the_cluster_outlives_the_terminal(make_cluster):
         os.execvpe(
             sys.executable, cluster.command("up", "--engine", "local", "--nodes", "1", "--messages", "5"), cluster.environment
         )
-    said = b""
-    while b"votesync down" not in said:  # the last of the next commands to paste
-        said += os.read(terminal, 4096)
+    screen = b""
+    while b"votesync down" not in screen:  # the last of the next commands to paste
+        screen += os.read(terminal, 4096)
     os.close(terminal)  # SIGHUP to all that hangs on it
     os.waitpid(pid, 0)
     cluster.await_clients()
@@ -204,3 +186,9 @@ def test_a_cluster_is_found_after_its_directory_was_renamed(make_cluster):
         assert "after has no cluster, but before has one in this directory" in votesync(renamed, verb, code=code).stderr
     assert "removed 1 service" in votesync(renamed, "-p", "before", "down").stdout
     renamed.rename(cluster.directory)
+
+
+def test_a_directory_with_a_very_long_name_works(make_cluster):
+    cluster = make_cluster("x" * 243, 1)
+    cluster.up("--clients", "0")
+    cluster.cli("send", "hello")

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.waiting import LIMIT
-from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.lab.demo.scenarios import DEMOS
 
 ROOT = Path(__file__).resolve().parents[3]
 TOUR = ROOT / "docs" / "TOUR.md"
@@ -77,7 +77,7 @@ def form(text):
 def retold(page):
     """The page with the steps of the scenarios as they are now; what their commands printed is kept."""
     shown = {block.commands: block.shown for block in blocks(page)}
-    for name, scenario in SCENARIOS.items():
+    for name, scenario in DEMOS.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
         before, _, rest = page.partition(begin)
         steps = [

@@ -8,12 +8,11 @@ to date, and projects with different base images do not replace each other's.
 from __future__ import annotations
 
 import hashlib
-import importlib.util
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 
-from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.project_files import give, make_directory, unusable
+import node_runtime
+from votesync_cli.project.project_files import give, make_directory, using
 
 REPOSITORY = "votesync-node"
 CONTENT_LABEL = "io.votesync.content"
@@ -50,11 +49,8 @@ CMD ["python", "-m", "node_runtime", "node"]
 
 
 def context_files() -> dict[str, bytes]:
-    """The whole context, by path: the installed `node_runtime` and the Dockerfile, which contains their hash.
-
-    Raises: EnvironmentFault where the installation is damaged.
-    """
-    files = {f"node_runtime/{path}": data for path, data in node_sources()}
+    """The whole context, by path: the installed `node_runtime` and the Dockerfile, which contains their hash."""
+    files = node_sources()
     content = content_hash({**files, "Dockerfile": _DOCKERFILE.encode()})
     files["Dockerfile"] = _DOCKERFILE.replace(_HERE, content).encode()
     return files
@@ -77,10 +73,7 @@ def labelled_content(files: Mapping[str, bytes]) -> str:
 
 
 def image_name(base_image: str) -> str:
-    """The name for the image of this votesync on that base: `votesync-node:<hash of both>`.
-
-    Raises: EnvironmentFault.
-    """
+    """The name for the image of this votesync on that base: `votesync-node:<hash of both>`."""
     return f"{REPOSITORY}:{content_hash({**context_files(), 'base': base_image.encode()})}"
 
 
@@ -92,8 +85,7 @@ def write_context(directory: Path) -> None:
     Raises: EnvironmentFault where it cannot be written.
     """
     files = context_files()
-    try:
-        make_directory(directory)
+    with using(directory):
         for path, data in files.items():
             file = directory / path
             make_directory(file.parent)
@@ -105,8 +97,6 @@ def write_context(directory: Path) -> None:
                 file.unlink()
             else:
                 file.chmod(0o755 if file.is_dir() else 0o644)
-    except OSError as error:
-        raise unusable(directory, error) from None
 
 
 def read_context(directory: Path) -> dict[str, bytes]:
@@ -118,15 +108,7 @@ def read_context(directory: Path) -> dict[str, bytes]:
     return {path.relative_to(directory).as_posix(): path.read_bytes() for path in files}
 
 
-def node_sources() -> Iterator[tuple[str, bytes]]:
-    """The files of the installed `node_runtime`, by path.
-
-    Raises: EnvironmentFault where the installation is damaged.
-    """
-    spec = importlib.util.find_spec("node_runtime")
-    places = list(spec.submodule_search_locations or ()) if spec is not None else []
-    if not places:
-        raise EnvironmentFault("The package node_runtime is not installed.", "Install votesync again.")
-    root = Path(places[0])
-    for path in sorted(root.rglob("*.py")):
-        yield path.relative_to(root).as_posix(), path.read_bytes()
+def node_sources() -> dict[str, bytes]:
+    """The files of the installed `node_runtime`, by path."""
+    package = Path(node_runtime.__file__).parent
+    return {path.relative_to(package.parent).as_posix(): path.read_bytes() for path in sorted(package.rglob("*.py"))}

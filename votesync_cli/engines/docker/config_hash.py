@@ -5,10 +5,10 @@ With any other value, a later `docker compose up` would recreate every container
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Mapping, Sequence
 
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.programs import output_of
+from votesync_cli.project.services import ComposeProject
 
 COMPOSES = (("docker", "compose"), ("docker-compose",))
 _PATIENCE = 30.0  # seconds; compose v1 takes about one
@@ -26,18 +26,6 @@ def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
 
 
 def _ask(compose: tuple[str, ...]) -> dict[str, str]:
-    try:
-        done = subprocess.run(
-            [*compose, "config", "--hash=*"],
-            capture_output=True,
-            text=True,
-            timeout=_PATIENCE,
-            check=False,
-            stdin=subprocess.DEVNULL,
-        )
-    except (OSError, subprocess.TimeoutExpired):
-        return {}  # not installed, or stuck: our own hash does
-    if done.returncode != 0:
-        return {}
-    pairs = (line.split() for line in done.stdout.splitlines())
+    """Nothing where it is not installed, or stuck: then our own hash does."""
+    pairs = map(str.split, output_of([*compose, "config", "--hash=*"], _PATIENCE).splitlines())
     return {pair[0]: pair[1] for pair in pairs if len(pair) == 2}

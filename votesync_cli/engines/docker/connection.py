@@ -1,19 +1,21 @@
-"""Connects to the Docker Engine that the docker command would use. The SDK is imported only then."""
+"""Connects to the Docker Engine that the docker command would use."""
 
 from __future__ import annotations
 
 import math
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
-from node_runtime import platform
-from votesync_cli.engines.docker.sdk_errors import LOCAL, fault
-from votesync_cli.errors import EnvironmentFault
+import docker
+from docker.api.client import APIClient
+from docker.context import ContextAPI
+from docker.errors import DockerException
 
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
+from node_runtime import platform
+from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_error
+from votesync_cli.errors import EnvironmentFault
 
 _INTRODUCTION = 20.0  # seconds for an engine that is there to describe itself: Podman asks its helpers for their versions
 _ANY = "1.41"  # no version is needed to ask whether an engine is there
@@ -30,11 +32,6 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
 
     Raises: EnvironmentFault that says why there is none.
     """
-    try:
-        import docker
-        from docker.errors import DockerException
-    except ImportError:
-        raise EnvironmentFault("The Python package docker is not installed.", "Install votesync again.") from None
     where = os.environ.get("DOCKER_HOST", "")
     try:
         _check_context()
@@ -47,7 +44,7 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
         where = where or str(api.base_url).replace("http+docker://localhost", _USUAL).replace(NAMED_PIPE, _USUAL)
         info = api.info()
     except (DockerException, OSError, ValueError) as error:
-        why = fault(error, "answer", where or _USUAL)
+        why = fault_from_error(error, "answer", where or _USUAL)
         if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in why.message:
             why = EnvironmentFault(why.message, f"{why.hint} DOCKER_HOST points there.")
         raise why from None
@@ -62,20 +59,8 @@ def says(info: Mapping[str, Any], feature: str) -> bool:
     return any(feature in str(option) for option in info.get("SecurityOptions") or ())
 
 
-def is_rootless(timeout: float) -> bool | None:
-    """Whether the engine runs without root, so that root in its containers is the user outside; None if there is no engine."""
-    try:
-        api, info = open_api(timeout)
-    except EnvironmentFault:
-        return None
-    api.close()
-    return says(info, "rootless")
-
-
 def other_machine() -> str:
     """The address of the engine if it is on another machine, or ""."""
-    from docker.context import ContextAPI
-
     context = None if os.environ.get("DOCKER_HOST") else ContextAPI.get_context(os.environ.get("DOCKER_CONTEXT") or None)
     address = os.environ.get("DOCKER_HOST") or str(getattr(context, "Host", None) or "")
     parts = urlsplit(address)
@@ -87,8 +72,6 @@ def _check_context() -> None:
 
     Raises: EnvironmentFault.
     """
-    from docker.context import ContextAPI
-
     name = os.environ.get("DOCKER_CONTEXT", "")
     if not os.environ.get("DOCKER_HOST") and ContextAPI.get_context(name) is None:
         way = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it" if name else "Run `docker context use default`"

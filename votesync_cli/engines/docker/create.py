@@ -12,8 +12,7 @@ from typing import Any
 from node_runtime import platform
 from votesync_cli.engines.base import ENDED, Observed
 from votesync_cli.engines.docker import labels
-from votesync_cli.project.compose_file import ComposeProject, Service
-from votesync_cli.project.services import Healthcheck
+from votesync_cli.project.services import ComposeProject, Healthcheck, Service, own_role
 
 UNLABELLED = "label=disable"
 _SECOND = 1_000_000_000  # nanoseconds
@@ -105,7 +104,7 @@ def observed(
     own_labels = config.get("Labels") or {}
     service = next((item for item in project.services if item.name == own_labels.get(labels.SERVICE)), None)
     environment = dict(item.partition("=")[::2] for item in config.get("Env") or ())
-    role = own_labels.get(labels.ROLE) or _role(config.get("Cmd") or ()) or (service.role if service is not None else "")
+    role = own_labels.get(labels.ROLE) or own_role(config.get("Cmd") or ()) or (service.role if service is not None else "")
     identity = own_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
     if not role or not identity.isdigit():
         return None
@@ -127,12 +126,6 @@ def observed(
         client_address=_client_address(project, inspected, environment, reachable) if role == "node" else None,
         starved=bool(state.get("OOMKilled")) and state.get("ExitCode") == _KILLED,
     )
-
-
-def _role(command: Any) -> str:
-    words = list(command)
-    after = words[words.index("node_runtime") + 1 :][:1] if "node_runtime" in words else []
-    return after[0] if after in (["node"], ["client"], ["links"]) else ""
 
 
 def _health_word(state: Mapping[str, Any]) -> str:

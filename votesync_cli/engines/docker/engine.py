@@ -1,18 +1,18 @@
-"""The docker engine: the services of a compose file as containers, with docker compose's labels.
-
-The SDK is imported when an engine is opened, so that verbs without one do not wait for it.
-"""
+"""The docker engine: the services of a compose file as containers, with docker compose's labels."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
-from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Progress, Sieve
+from docker.api.client import APIClient
+
+from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve, already_exists, no_such_service
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
 from votesync_cli.engines.docker.connection import open_api, says
@@ -20,23 +20,20 @@ from votesync_cli.engines.docker.create import create_request, observed
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside, run_in
 from votesync_cli.engines.docker.fitness import check_mounts, unfit
 from votesync_cli.engines.docker.image import ensure_images, find_image
-from votesync_cli.engines.docker.logs import LogFollower, Source, history, labelled_service, last_lines, raw_log
-from votesync_cli.engines.docker.sdk_errors import NotFrozen, fault_from_text, translated
+from votesync_cli.engines.docker.labels import labelled_service
+from votesync_cli.engines.docker.logs import ContainerLogs, Source, raw_log, read_log
+from votesync_cli.engines.docker.sdk_errors import GONE, NotFrozen, fault_from_text, translated
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject, Service
-
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
+from votesync_cli.progress import say
+from votesync_cli.project.services import ComposeProject, Service
 
 _FREEZES = 10  # attempts at freezing a container; one fails while processes are being started in it
 
-T = TypeVar("T")
 
-
-def _to_its_end(call: Callable[[], T]) -> T:
+def _to_its_end(call: Callable[[], object]) -> None:
     """Run a call that creates something. Ctrl-C is raised after it, so that what was created is known and can be undone."""
     with ThreadPoolExecutor(1) as pool:
-        return pool.submit(call).result()
+        pool.submit(call).result()
 
 
 class DockerEngine(Engine):
@@ -44,15 +41,14 @@ class DockerEngine(Engine):
 
     name = "docker"
 
-    def __init__(self, api: APIClient, version: str, *, rootless: bool, own_kernel: bool, selinux: bool = False) -> None:
+    def __init__(self, api: APIClient, *, rootless: bool, own_kernel: bool, selinux: bool = False) -> None:
         """`own_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
         self._selinux = selinux
-        self._api = api
-        self._rootless = rootless
+        self._api: Any = api  # the stubs have no types for much of it
+        self.rootless = rootless
         self._own_kernel = own_kernel
         self._direct = False  # whether a node has answered without a command in its container
         self._compose_hashes: dict[str, Sequence[Mapping[str, str]]] = {}
-        self.version = version
 
     @classmethod
     def connect(cls, timeout: float = 5.0) -> DockerEngine:
@@ -64,17 +60,16 @@ class DockerEngine(Engine):
         secured = {"rootless": says(info, "rootless"), "selinux": says(info, "selinux")}
         desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
         own_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
-        return cls(api, str(info.get("ServerVersion", "")), own_kernel=own_kernel, **secured)
+        return cls(api, own_kernel=own_kernel, **secured)
 
     def close(self) -> None:
-        """Close the connections."""
         self._api.close()
 
     def has_image(self, name: str) -> bool:
         """Whether this image is there and need not be pulled."""
         return find_image(self._api, name) is not None
 
-    def prepare(self, project: ComposeProject, progress: Progress) -> None:
+    def prepare(self, project: ComposeProject) -> None:
         """Build the image and create the network unless they exist.
 
         Raises: EnvironmentFault.
@@ -82,10 +77,13 @@ class DockerEngine(Engine):
         self._refuse_namesake(project)
         check_mounts(self._api, project)
         if not self._summaries(project):
-            for line in unfit(project, rootless=self._rootless, selinux=self._selinux):
-                progress(line)
-        ensure_images(self._api, project, progress)
-        self._ensure_network(project)
+            for line in unfit(project, rootless=self.rootless, selinux=self._selinux):
+                say(line)
+        ensure_images(self._api, project)
+        if not self._networks(project):
+            network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
+            with translated("create the network"):
+                _to_its_end(lambda: self._api.create_network(**network, check_duplicate=True))
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create and start a service; if it cannot be started, its container is removed again.
@@ -97,102 +95,67 @@ class DockerEngine(Engine):
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
             )
-        hashes = [by_service[service.name] for by_service in self._hashes(project) if service.name in by_service]
+        compose_hash = next(iter(self._hashes(project, service.name)), service.config_hash)
         request = create_request(
-            project,
-            service,
-            image_id=str(image["Id"]),
-            compose_hash=(hashes or [service.config_hash])[0],
-            rootless=self._rootless,
-            selinux=self._selinux,
+            project, service, image_id=image["Id"], compose_hash=compose_hash, rootless=self.rootless, selinux=self._selinux
         )
         name = labels.container_name(project, service)
         if any(labelled_service(item) == service.name for item in self._summaries(project)):
-            raise CommandFailed(f"{service.name} already exists.", "See `votesync ps`, then run the command again.")
+            raise already_exists(service.name)
         _to_its_end(lambda: self._create_and_start(request, name, service.name))
 
     def start(self, project: ComposeProject, name: str) -> None:
-        """Start a service that was stopped or killed; nothing happens if it is running."""
-        container = self._container(project, name)
-        with translated(f"start {name}"):
-            self._api.start(container)
+        self._act("start", project, name)
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
-        """SIGTERM, then SIGKILL after `timeout` seconds; nothing happens if it is not running."""
-        container = self._container(project, name)
-        with translated(f"stop {name}"):
-            self._api.stop(container, timeout=max(round(timeout), 1))
+        self._act("stop", project, name, timeout=max(round(timeout), 1))
 
     def kill(self, project: ComposeProject, name: str) -> None:
-        """SIGKILL, for a paused service too."""
-        container = self._container(project, name)
-        with translated(f"kill {name}"):
-            self._api.kill(container, "SIGKILL")
+        self._act("kill", project, name, signal="SIGKILL")
 
     def pause(self, project: ComposeProject, name: str) -> None:
         """Freeze its processes; repeated if the kernel fails to, as happens with cgroup v1 under load."""
-        container = self._container(project, name)
-        for left in reversed(range(_FREEZES)):
-            try:
-                with translated(f"pause {name}"):
-                    self._api.pause(container)
-                return
-            except NotFrozen:
-                if not left:
-                    raise
-                time.sleep(0.2)
+        for _ in range(_FREEZES - 1):
+            with contextlib.suppress(NotFrozen):
+                return self._act("pause", project, name)
+            time.sleep(0.2)
+        return self._act("pause", project, name)
 
     def unpause(self, project: ComposeProject, name: str) -> None:
-        """Let its processes continue."""
-        container = self._container(project, name)
-        with translated(f"unpause {name}"):
-            self._api.unpause(container)
+        self._act("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        """Remove a service's container, running or not; nothing happens if there is none."""
         for summary in self._summaries(project):
             if labelled_service(summary) == name:
                 self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, and the network unless somebody else uses it."""
-        removed = []
-        others = False
-        for summary in self._all(project):
-            if labels.is_ours(project, summary):
-                self._remove(str(summary["Id"]), labelled_service(summary))
-                removed.append(str(summary["Names"][0]).lstrip("/"))
-            else:
-                others = True  # from another directory, or another program: the network is in use
-        if not others:
-            removed += self._remove_networks(project)
+        containers = self._all(project)
+        ours = [summary for summary in containers if labels.is_ours(project, summary)]
+        removed = [str(summary["Names"][0]).lstrip("/") for summary in ours]
+        for summary in ours:
+            self._remove(str(summary["Id"]), labelled_service(summary))
+        for network in self._networks(project) if ours == containers else ():
+            with translated(f"remove the network {network['Name']}", ignore=[404]):
+                self._api.remove_network(network["Id"])
+                removed.append(str(network["Name"]))
         return removed
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
         """All services of the project that exist, nodes first."""
-        from docker.errors import NotFound
-
-        services = []
+        services, reachable = [], self._own_kernel and not self.rootless
         for summary in self._summaries(project):
-            with translated(f"inspect {labelled_service(summary)}"):
-                try:
-                    inspected = self._api.inspect_container(summary["Id"])
-                except NotFound:
-                    continue  # removed meanwhile
-            unlabelled = labels.HASH not in (summary.get("Labels") or {})
-            hashes = (
-                [by_service.get(labelled_service(summary), "") for by_service in self._hashes(project)] if unlabelled else []
-            )
-            item = observed(project, inspected, reachable=self._own_kernel and not self._rootless, compose_hashes=hashes)
-            if item is not None:
-                services.append(item)
-        return sorted(services, key=lambda item: (item.role == "client", item.id, item.service))
+            name = labelled_service(summary)
+            hashes = [] if labels.HASH in (summary.get("Labels") or {}) else self._hashes(project, name)
+            with translated(f"inspect {name}", ignore=[404]):  # removed meanwhile
+                inspected = self._api.inspect_container(summary["Id"])
+                services.append(observed(project, inspected, reachable=reachable, compose_hashes=hashes))
+        return sorted(filter(None, services), key=lambda item: (item.role == "client", item.id, item.service))
 
     def logs(
         self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
-        """The lines of these services: the existing ones in order of time, then, with `follow`, new ones."""
-
         def find() -> Mapping[Source, bool]:
             return {
                 Source(labelled_service(item), str(item["Id"])): item.get("State") in {"running", "paused", "restarting"}
@@ -200,33 +163,18 @@ class DockerEngine(Engine):
                 if labelled_service(item) in names
             }
 
-        if follow:
-            yield from LogFollower(self._api, find).lines(since)
-            return
-        for source, stamped in history(self._api, list(find()), since):
-            yield LogLine(source.service, stamped.line, stamped.at / 1e9)
+        logs = ContainerLogs(self._api, find)
+        yield from logs.follow(since) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        """The end of the container's log.
-
-        Raises: CommandFailed where it does not exist, EnvironmentFault.
-        """
-        return last_lines(self._api, Source(name, self._container(project, name)), count)
+        return [line.line for line in read_log(self._api, Source(name, self._container(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        """All that the container wrote, before restarts too.
-
-        Raises: CommandFailed where it does not exist, EnvironmentFault.
-        """
         return raw_log(self._api, Source(name, self._container(project, name)))
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> Finished:
-        """`docker exec`.
-
-        Raises: CommandFailed where the service does not run, TimedOut, EnvironmentFault.
-        """
         return run_in(self._api, self._container(project, name), name, command, stdin, timeout)
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
@@ -250,20 +198,24 @@ class DockerEngine(Engine):
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", "See `votesync ps`.")
         return ask_inside(lambda command: run_in(self._api, container, name, command, b"", timeout), name, request)
 
-    def _hashes(self, project: ComposeProject) -> Sequence[Mapping[str, str]]:
-        """compose's hashes, asked once for each state of the file: compose v1 takes a second."""
+    def _act(self, verb: str, project: ComposeProject, name: str, **options: object) -> None:
+        """Call the SDK's method of this name for a service's container."""
+        with translated(f"{verb} {name}"):
+            getattr(self._api, verb)(self._container(project, name), **options)
+
+    def _hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
+        """compose's hashes of a service, asked once for each state of the file: compose v1 takes a second."""
         image = find_image(self._api, project.image) if project.services else None
         state = [project.name, str(project.file), (image or {}).get("Id"), *(item.config_hash for item in project.services)]
         key = json.dumps(state)
         if key not in self._compose_hashes:
             self._compose_hashes[key] = compose_hashes(project)
-        return self._compose_hashes[key]
+        return [hashes[name] for hashes in self._compose_hashes[key] if name in hashes]
 
     def _all(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """Every container with the project's label, ours or not."""
         with translated("list the containers"):
-            containers: Sequence[Mapping[str, Any]] = self._api.containers(all=True, filters=labels.of_project(project))
-        return containers
+            return list(self._api.containers(all=True, filters=labels.of_project(project)))
 
     def _summaries(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """The containers of the project's services, ours only."""
@@ -273,7 +225,7 @@ class DockerEngine(Engine):
         """A service's container, as listed by the engine; a running one if there are several."""
         containers = [item for item in self._summaries(project) if labelled_service(item) == name]
         if not containers:
-            raise CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
+            raise no_such_service(project, name)
         return max(containers, key=lambda item: (item.get("State") in {"running", "paused"}, item.get("Created", 0)))
 
     def _container(self, project: ComposeProject, name: str) -> str:
@@ -290,8 +242,7 @@ class DockerEngine(Engine):
 
     def _create_and_start(self, request: dict[str, Any], name: str, service: str) -> None:
         with translated(f"create {service}"):
-            made = self._api.create_container_from_config(request, name)  # type: ignore[no-untyped-call]  # nor do the stubs
-            container = str(made["Id"])
+            container = self._api.create_container_from_config(request, name)["Id"]
         try:
             with translated(f"start {service}"):
                 self._api.start(container)
@@ -300,44 +251,9 @@ class DockerEngine(Engine):
             raise
 
     def _remove(self, container: str, service: str) -> None:
-        from docker.errors import APIError, NotFound
-
-        with translated(f"remove {service}"):
-            try:
-                self._api.remove_container(container, force=True, v=True)
-            except NotFound:
-                return
-            except APIError as error:
-                if error.status_code != 409:  # 409: somebody else is removing it just now
-                    raise
+        with translated(f"remove {service}", ignore=GONE):
+            self._api.remove_container(container, force=True, v=True)
 
     def _networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         with translated("list the networks"):
-            networks: Sequence[Mapping[str, Any]] = self._api.networks(
-                filters=labels.of_project(project, f"{labels.NETWORK}=default")
-            )
-        return networks
-
-    def _ensure_network(self, project: ComposeProject) -> None:
-        if self._networks(project):
-            return
-        name = labels.network_name(project)
-
-        def make() -> None:
-            with translated("create the network"):
-                self._api.create_network(name, driver="bridge", labels=labels.network_labels(project), check_duplicate=True)
-
-        _to_its_end(make)
-
-    def _remove_networks(self, project: ComposeProject) -> list[str]:
-        from docker.errors import NotFound
-
-        removed = []
-        for network in self._networks(project):
-            with translated(f"remove the network {network['Name']}"):
-                try:
-                    self._api.remove_network(network["Id"])
-                except NotFound:
-                    continue
-            removed.append(str(network["Name"]))
-        return removed
+            return list(self._api.networks(filters=labels.of_project(project, f"{labels.NETWORK}=default")))

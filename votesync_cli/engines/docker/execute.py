@@ -13,16 +13,17 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+from docker.api.client import APIClient
+from docker.utils.socket import frames_iter
 
 from node_runtime.net import control
-from votesync_cli.engines.base import Finished
+from votesync_cli.engines.base import Finished, no_response
 from votesync_cli.engines.docker.connection import NAMED_PIPE
 from votesync_cli.engines.docker.sdk_errors import translated
+from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
 
 
 def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:
@@ -34,8 +35,7 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
     try:
         return control.ask(data_dir, request, timeout, f"/proc/{pid}/root")
     except TimeoutError:
-        message = f"{name} did not respond within {timeout:g} seconds."
-        raise TimedOut(message, "See `votesync ps`, or allow more time with --timeout.") from None
+        raise no_response(name, timeout) from None
     except (OSError, ValueError):
         return None
 
@@ -61,8 +61,6 @@ def run_in(api: APIClient, container: str, service: str, command: Sequence[str],
 
     Raises: TimedOut, CommandFailed where the container does not run, EnvironmentFault.
     """
-    from docker.utils.socket import frames_iter
-
     outputs = {1: bytearray(), 2: bytearray()}
     with translated(f"run a command in {service}"):
         is_pipe = api.base_url == NAMED_PIPE
@@ -109,10 +107,8 @@ def _shut(link: socket.socket) -> None:
 
 def _exit_code(api: APIClient, identity: str, deadline: float) -> int:
     """The exit code; the engine may need a moment after the end of the output to know it."""
-    while True:
+    for _ in ticks(deadline - time.monotonic(), 0.01):
         state: dict[str, Any] = api.exec_inspect(identity)
         if not state.get("Running") and state.get("ExitCode") is not None:
             return int(state["ExitCode"])
-        if time.monotonic() > deadline:
-            raise EnvironmentFault("A command closed its output but did not exit.", "See `votesync status`.")
-        time.sleep(0.01)
+    raise EnvironmentFault("A command closed its output but did not exit.", "See `votesync status`.")

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+
+from docker.api.client import APIClient
+from docker.errors import APIError, ImageNotFound
 
 from votesync_cli.engines.docker.connection import other_machine
 from votesync_cli.engines.docker.create import UNLABELLED, is_labelled
-from votesync_cli.engines.docker.sdk_errors import LOCAL, known_fault, translated
+from votesync_cli.engines.docker.sdk_errors import LOCAL, recognized_fault, translated
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject
-
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
+from votesync_cli.project.services import ComposeProject
 
 _NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
 _ROOT = {"", "0", "0:0", "root", "root:root"}
@@ -24,8 +23,6 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
     It looks at them before it looks for the image of a new container, so it is asked for one whose image does not exist.
     Podman looks for the image first, and complains later. Raises: EnvironmentFault.
     """
-    from docker.errors import APIError, ImageNotFound
-
     sources = sorted({str(mount.source) for service in project.services for mount in service.volumes})
     mounts = [{"Type": "bind", "Source": source, "Target": f"/{place}"} for place, source in enumerate(sources)]
     with translated("look at the project's directories"):
@@ -34,7 +31,7 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
         except ImageNotFound:
             return
         except APIError as error:
-            reason = known_fault(str(error.explanation), "look at the project's directories")
+            reason = recognized_fault(str(error.explanation), "look at the project's directories")
             if reason is None:
                 return  # nothing that concerns the directories
             if address := other_machine():

@@ -6,12 +6,15 @@ This needs a network only if the base image has to be pulled; the build runs wit
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from textwrap import shorten
-from typing import TYPE_CHECKING, Any
+from typing import Any, cast
 
-from votesync_cli.engines.base import Progress
+from docker.api.client import APIClient
+from docker.errors import DockerException
+from docker.utils import parse_repository_tag
+
 from votesync_cli.engines.docker.build_context import (
     CONTENT_LABEL,
     NO_PYTHON,
@@ -19,32 +22,29 @@ from votesync_cli.engines.docker.build_context import (
     labelled_content,
     read_context,
 )
-from votesync_cli.engines.docker.sdk_errors import LOCAL, fault, fault_from_text, known_fault, translated
+from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_text, recognized_fault, translated
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.project.services import Build
-
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
+from votesync_cli.progress import say
+from votesync_cli.project.services import Build, ComposeProject
 
 _BASE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
 _STEP = re.compile(r"Step (\d+/\d+) : (\S.*)")
 _MADE = re.compile(r"^ ---> ([0-9a-f]{12})$", re.MULTILINE)
 
 
-def ensure_images(api: APIClient, project: ComposeProject, progress: Progress) -> None:
+def ensure_images(api: APIClient, project: ComposeProject) -> None:
     """Make sure that the images of all services exist and are up to date.
 
     Raises: EnvironmentFault where there is no fitting base image, or the engine cannot build.
     """
     for image, build in {service.image: service.build for service in project.services}.items():
         if build is None:
-            _ensure_present(api, image, progress, f"Build it or pull it first: docker pull {image}.")
+            _ensure_present(api, image, f"Build it or pull it first: docker pull {image}.")
         else:
-            _ensure_built(api, image, build, progress)
+            _ensure_built(api, image, build)
 
 
-def _ensure_built(api: APIClient, image: str, build: Build, progress: Progress) -> None:
+def _ensure_built(api: APIClient, image: str, build: Build) -> None:
     content, labels = _wanted(build.context)
     base = build.args.get("BASE_IMAGE", "")
     if base:
@@ -52,9 +52,9 @@ def _ensure_built(api: APIClient, image: str, build: Build, progress: Progress) 
         if existing is not None and _is_current(existing, find_image(api, base), content):
             return
         hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {LOCAL}."
-        _ensure_present(api, base, progress, hint)
-    progress(f"Building the image {image}" + (f" from {base}" if base else ""))
-    _build(api, image, build, labels, progress)
+        _ensure_present(api, base, hint)
+    say(f"Building the image {image}" + (f" from {base}" if base else ""))
+    _build(api, image, build, labels)
     if find_image(api, image) is None:
         raise EnvironmentFault(
             f"The image {image} was built but cannot be found.", "Check the engine's disk: docker system df."
@@ -63,14 +63,10 @@ def _ensure_built(api: APIClient, image: str, build: Build, progress: Progress) 
 
 def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     """What the engine knows about an image; None where it has none of that name."""
-    from docker.errors import ImageNotFound, NotFound
-
-    with translated(f"inspect the image {name}"):
-        try:
-            image: Mapping[str, Any] = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
-        except (ImageNotFound, NotFound):
-            return None
-        return image
+    image = None
+    with translated(f"inspect the image {name}", ignore=[404]):
+        image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
+    return cast("Mapping[str, Any] | None", image)
 
 
 def _wanted(context: Path) -> tuple[str, dict[str, str]]:
@@ -97,18 +93,15 @@ def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, conten
     return bool(layers[: len(below)] == below)
 
 
-def _ensure_present(api: APIClient, name: str, progress: Progress, hint: str) -> None:
+def _ensure_present(api: APIClient, name: str, hint: str) -> None:
     if find_image(api, name) is None:
-        progress(f"Pulling the image {name}")
-        _pull(api, name, progress, hint)
+        say(f"Pulling the image {name}")
+        _pull(api, name, hint)
         if find_image(api, name) is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
 
 
-def _pull(api: APIClient, name: str, progress: Progress, hint: str) -> None:
-    from docker.errors import DockerException
-    from docker.utils import parse_repository_tag
-
+def _pull(api: APIClient, name: str, hint: str) -> None:
     repository, tag = parse_repository_tag(name)
     done: set[str] = set()
     try:
@@ -117,7 +110,7 @@ def _pull(api: APIClient, name: str, progress: Progress, hint: str) -> None:
                 raise _no_image(name, str(event["error"]), hint)
             if event.get("status") == "Pull complete":
                 done.add(str(event.get("id")))
-                progress(f"Pulling {name}: {len(done)} layers")
+                say(f"Pulling {name}: {len(done)} layers")
     except (DockerException, OSError) as error:
         raise _no_image(name, str(getattr(error, "explanation", None) or error), hint) from None
 
@@ -125,39 +118,21 @@ def _pull(api: APIClient, name: str, progress: Progress, hint: str) -> None:
 def _no_image(name: str, reason: str, hint: str) -> VotesyncError:
     shown = re.sub(r'^(?:Get|Head) "\S+": ', "", " ".join(reason.split())).rstrip(".")
     missing = EnvironmentFault(f"The image {name} is not on this machine and cannot be pulled: {shown}.", hint)
-    return known_fault(reason, f"pull {name}") or missing
+    return recognized_fault(reason, f"pull {name}") or missing
 
 
-def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str], progress: Progress) -> None:
-    from docker.errors import DockerException
-
-    try:
-        stream = api.build(
-            path=str(build.context),
-            tag=name,
-            buildargs=dict(build.args),
-            labels=dict(labels),
-            network_mode="none",
-            rm=True,
-            forcerm=True,
-            decode=True,
-        )
-        _follow(api, stream, build, progress)
-    except (DockerException, OSError) as error:
-        raise fault(error, "build the image") from None
-
-
-def _follow(api: APIClient, stream: Iterable[Mapping[str, Any]], build: Build, progress: Progress) -> None:
-    output: list[str] = []
-    for event in stream:
-        text = str(event.get("stream", ""))
-        output.append(text)
-        step = _STEP.match(text)
-        if step:
-            progress(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
-        if "error" in event:
-            _remove_half(api, "".join(output))
-            raise _build_fault(str(event["error"]), "".join(output), build)
+def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -> None:
+    how: dict[str, Any] = {"network_mode": "none", "rm": True, "forcerm": True, "decode": True}
+    output = ""
+    with translated("build the image"):
+        for event in api.build(path=str(build.context), tag=name, buildargs=dict(build.args), labels=dict(labels), **how):
+            text = str(event.get("stream", ""))
+            output += text
+            if step := _STEP.match(text):
+                say(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
+            if "error" in event:
+                _remove_half(api, output)
+                raise _build_fault(str(event["error"]), output, build)
 
 
 def _remove_half(api: APIClient, output: str) -> None:
@@ -165,8 +140,6 @@ def _remove_half(api: APIClient, output: str) -> None:
 
     Neither the base image nor the layers of earlier builds are removed, and nothing that is in use.
     """
-    from docker.errors import DockerException
-
     for step in reversed(re.split(r"^Step \d+/\d+ : ", output, flags=re.MULTILINE)[1:-1]):
         made = _MADE.findall(step)
         if not made or step[:4].upper() == "FROM" or "\n ---> Using cache\n" in step:
@@ -184,6 +157,6 @@ def _build_fault(error: str, output: str, build: Build) -> VotesyncError:
     if re.search(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|unable to find user root', error):
         return EnvironmentFault(f"The image {base} has no shell, which the build needs.", f"{_BASE_HINT} and a shell.")
     last = (output.strip().splitlines() or ["nothing"])[-1]
-    return known_fault(error, "build the image") or fault_from_text(
+    return recognized_fault(error, "build the image") or fault_from_text(
         f"{error} (last line of its output: {last[:200]})", "build the image"
     )

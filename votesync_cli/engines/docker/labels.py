@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import ComposeProject, Service
 
 PROJECT = "com.docker.compose.project"
 SERVICE = "com.docker.compose.service"
@@ -97,3 +97,8 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
 def is_oneoff(summary: Mapping[str, Any]) -> bool:
     """Whether it was started by `docker-compose run`: not a service, but `down` removes it."""
     return bool((summary.get("Labels") or {}).get(ONEOFF) == "True")
+
+
+def labelled_service(summary: Mapping[str, Any]) -> str:
+    """The service of a container, from the engine's list."""
+    return str((summary.get("Labels") or {}).get(SERVICE, ""))

@@ -11,34 +11,24 @@ from __future__ import annotations
 import contextlib
 import heapq
 import queue
-import re
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, NamedTuple
+
+from docker.api.client import APIClient
 
 from votesync_cli.engines.base import LogLine
-from votesync_cli.engines.docker import labels
-from votesync_cli.engines.docker.sdk_errors import translated
+from votesync_cli.engines.docker.sdk_errors import GONE, translated
 from votesync_cli.errors import VotesyncError
 
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
-
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
-LOOK = 0.5  # seconds between two checks which containers run
+_LOOK = 0.5  # seconds between two checks which containers run
 GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
-REOPEN = 0.2  # seconds before a stream that ended too early is reopened
+_REOPEN = 0.2  # seconds before a stream that ended too early is reopened
 _PIECE = 256 * 1024
-
-
-class Stamped(NamedTuple):
-    """One whole line, and when it was written in Unix nanoseconds."""
-
-    at: int
-    line: str
 
 
 class Source(NamedTuple):
@@ -48,102 +38,67 @@ class Source(NamedTuple):
     container: str
 
 
-def nanoseconds(text: str) -> int:
-    """An RFC 3339 time of the engine, in Unix nanoseconds.
-
-    Raises: ValueError.
-    """
-    match = re.fullmatch(r"([\d-]+T[\d:]+)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)", text)
-    if match is None:
-        raise ValueError(text)
-    whole = datetime.fromisoformat(match[1] + match[3].replace("Z", "+00:00"))
-    return int(whole.timestamp()) * 1_000_000_000 + int((match[2] or "0").ljust(9, "0"))
-
-
 class Bookmark:
     """How far a log was read: when its last line was written, and all that was written at that time."""
 
     def __init__(self, since: float | None = None) -> None:
         self._since = since or 0.0
-        self._at = 0
+        self._at = 0.0
         self._seen: Counter[int] = Counter()  # hashes of lines
 
     @property
-    def since(self) -> float:
-        """From when on to read, in Unix seconds: a bit too early, since a float has microseconds."""
-        return max(self._since, (self._at // 1000 - 1) / 1e6)
+    def since(self) -> float | None:
+        """From when on to read, in Unix seconds: a bit too early, since times are rounded."""
+        return max(self._since, self._at - 2e-6) or None
 
-    def pass_by(self, line: Stamped) -> None:
-        """Note a line that was read."""
-        if line.at != self._at:
-            self._at = line.at
-            self._seen.clear()
-        self._seen[hash(line.line)] += 1
-
-    def unread(self, lines: Iterable[Stamped]) -> Iterator[Stamped]:
+    def unread(self, lines: Iterable[LogLine]) -> Iterator[LogLine]:
         """Those that were not read before. Only the beginning is filtered, so that none is lost if the clock is set back."""
         last, seen, is_new = self._at, self._seen.copy(), False
         for line in lines:
-            if not is_new and (line.at < last or (line.at == last and seen[hash(line.line)])):
-                seen[hash(line.line)] -= line.at == last
+            if not is_new and (line.ts < last or (line.ts == last and seen[hash(line.line)])):
+                seen[hash(line.line)] -= line.ts == last
                 continue
             is_new = True
-            self.pass_by(line)
+            if line.ts != self._at:
+                self._at, self._seen = line.ts, Counter()
+            self._seen[hash(line.line)] += 1
             yield line
 
 
-def whole_lines(frames: Iterable[bytes]) -> Iterator[Stamped]:
+def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
     """Join the engine's frames to lines.
 
     A frame is `<timestamp> <text>`, and ends with a newline if it is a line's last piece. All pieces of a line have the same
     timestamp.
     """
-    pieces: list[bytes] = []
-    at = 0
+    line, ts = b"", 0.0
     for frame in frames:
         stamp, _, text = frame.partition(b" ")
         try:
-            at = nanoseconds(stamp.decode("ascii", "replace"))
+            ts = datetime.fromisoformat(stamp.decode()).timestamp()
         except ValueError:
             text = frame
-        pieces.append(text.removesuffix(b"\n"))
-        if not frame.endswith(b"\n"):
-            continue
-        line, pieces = b"".join(pieces).decode("utf-8", "replace"), []
-        yield Stamped(at, line)
-    if pieces:
-        yield Stamped(at, b"".join(pieces).decode("utf-8", "replace"))
+        line += text
+        if line.endswith(b"\n"):
+            yield LogLine(service, line[:-1].decode(errors="replace"), ts)
+            line = b""
+    if line:
+        yield LogLine(service, line.decode(errors="replace"), ts)
 
 
-def history(api: APIClient, sources: Sequence[Source], since: float | None) -> Iterator[tuple[Source, Stamped]]:
-    """All that these containers wrote until now, merged by time, in constant memory.
+def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None = None, **part: Any) -> Iterator[LogLine]:
+    """The lines of a container, `since` a moment or the `tail` of them; none if it is gone.
 
-    Raises: EnvironmentFault.
+    With `streams`, new lines follow, and the stream is put there for another thread to close. Raises: EnvironmentFault.
     """
-
-    def one(source: Source) -> Iterator[tuple[int, int, Source, Stamped]]:
+    with translated(f"read the log of {source.service}", ignore=GONE):
+        stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **part)
+        if streams is not None:
+            streams[source] = stream
         try:
-            with translated(f"read the log of {source.service}"), _opened(api, source, follow=False, since=since) as stream:
-                for number, stamped in enumerate(whole_lines(stream)):
-                    yield stamped.at, number, source, stamped
-        except _Gone:
-            return
-
-    for _, _, source, stamped in heapq.merge(*(one(source) for source in sources)):
-        yield source, stamped
-
-
-def last_lines(api: APIClient, source: Source, count: int) -> list[str]:
-    """The last lines of a container. The engine reads its log from the end for that.
-
-    Raises: EnvironmentFault.
-    """
-    try:
-        what = f"read the log of {source.service}"
-        with translated(what), _opened(api, source, follow=False, since=None, tail=count) as stream:
-            return [stamped.line for stamped in whole_lines(stream)]
-    except _Gone:
-        return []
+            yield from whole_lines(source.service, stream)
+        finally:
+            _close(stream)
 
 
 def raw_log(api: APIClient, source: Source) -> Iterator[bytes]:
@@ -179,8 +134,8 @@ def unframed(pieces: Iterable[bytes]) -> Iterator[bytes]:
         yield b"".join(bodies)
 
 
-class LogFollower:
-    """Follows the logs of a project's containers, each in a separate thread. Call `lines`, nothing else.
+class ContainerLogs:
+    """Reads the logs of a project's containers, and follows each in a separate thread.
 
     `find` lists the containers that exist, and whether each of them runs.
     """
@@ -195,18 +150,19 @@ class LogFollower:
         self._readers: dict[Source, threading.Thread] = {}
         self._streams: dict[Source, Any] = {}  # those that follow
 
-    def lines(self, since: float | None) -> Iterator[LogLine]:
+    def history(self, since: float | None) -> Iterator[LogLine]:
+        """What was written until now, merged by time, in constant memory."""
+        self._read_to = {source: Bookmark(since) for source in sorted(self._find())}
+        return heapq.merge(*map(self._unread, self._read_to), key=lambda line: line.ts)
+
+    def follow(self, since: float | None) -> Iterator[LogLine]:
         """What was written since, then what comes, until all containers have ended and none is started again.
 
         Raises: EnvironmentFault.
         """
-        sources = self._find()
-        self._read_to = {source: Bookmark(since) for source in sources}
         give_up = 0.0
         try:
-            for source, stamped in history(self._api, list(sources), since):
-                self._read_to[source].pass_by(stamped)
-                yield LogLine(source.service, stamped.line, stamped.at / 1e9)
+            yield from self.history(since)
             while self._look() or not self._queue.empty() or time.monotonic() < give_up:
                 if any(self._sources.values()):
                     give_up = time.monotonic() + GRACE
@@ -234,7 +190,7 @@ class LogFollower:
 
     def _arrived(self) -> Iterator[LogLine]:
         """The lines that arrive until the next check."""
-        until = time.monotonic() + LOOK
+        until = time.monotonic() + _LOOK
         while (left := until - time.monotonic()) > 0:
             with contextlib.suppress(queue.Empty):
                 item = self._queue.get(timeout=left)
@@ -247,25 +203,19 @@ class LogFollower:
         try:
             while not self._stop.is_set():
                 is_running = self._sources.get(source, False)
-                self._drain(source, follow=is_running)
+                for line in self._unread(source, follow=is_running):
+                    self._put(line)
+                    if self._stop.is_set():
+                        return
                 if not is_running:
                     return
-                self._stop.wait(REOPEN)
-        except _Gone:
-            return
+                self._stop.wait(_REOPEN)
         except VotesyncError as error:
             self._put(error)
 
-    def _drain(self, source: Source, *, follow: bool) -> None:
-        read_to = self._read_to[source]
-        what = f"read the log of {source.service}"
-        with translated(what), _opened(self._api, source, follow=follow, since=read_to.since) as stream:
-            if follow:
-                self._streams[source] = stream
-            for at, line in read_to.unread(whole_lines(stream)):
-                self._put(LogLine(source.service, line, at / 1e9))
-                if self._stop.is_set():
-                    return
+    def _unread(self, source: Source, *, follow: bool = False) -> Iterator[LogLine]:
+        bookmark = self._read_to[source]
+        return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
 
     def _put(self, item: LogLine | VotesyncError) -> None:
         """Queue a line; waits while nobody consumes any."""
@@ -275,37 +225,8 @@ class LogFollower:
                 return
 
 
-class _Gone(Exception):
-    """The container does not exist any more."""
-
-
-@contextlib.contextmanager
-def _opened(
-    api: APIClient, source: Source, *, follow: bool, since: float | None, tail: int | Literal["all"] = "all"
-) -> Iterator[Any]:
-    from docker.errors import APIError, NotFound
-
-    try:
-        stream = api.logs(source.container, stream=True, follow=follow, timestamps=True, since=since or None, tail=tail)
-    except NotFound:
-        raise _Gone from None
-    except APIError as error:
-        if error.status_code == 409:  # it is being removed
-            raise _Gone from None
-        raise
-    try:
-        yield stream
-    finally:
-        _close(stream)
-
-
 def _close(stream: Any) -> None:
     """Close a stream of the SDK from any thread; one that has ended has no socket left."""
     if stream is not None:
         with contextlib.suppress(OSError, AttributeError, ValueError):
             stream.close()
-
-
-def labelled_service(summary: Mapping[str, Any]) -> str:
-    """The service of a container, from the engine's list."""
-    return str((summary.get("Labels") or {}).get(labels.SERVICE, ""))

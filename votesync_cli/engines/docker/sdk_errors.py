@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
+
+import urllib3.exceptions
+from docker.errors import DockerException
 
 from node_runtime import platform
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
@@ -28,6 +31,7 @@ _WAYS_ON_WINDOWS = (
     "net localgroup docker-users %USERNAME% /add, as an administrator",
     "in Docker Desktop",
 )
+GONE = (404, 409)  # HTTP statuses of a container: it does not exist, or somebody is removing it just now
 _NO_FILE, _DENIED = 2, 5  # error codes of Windows
 
 
@@ -119,7 +123,7 @@ _TRANSLATIONS = (
 )
 
 
-def known_fault(text: str, action: str) -> VotesyncError | None:
+def recognized_fault(text: str, action: str) -> VotesyncError | None:
     """The error for a sentence of the engine that we know; None for any other."""
     for translation in _TRANSLATIONS:
         match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
@@ -136,66 +140,52 @@ def fault_from_text(text: str, action: str) -> VotesyncError:
     """The error for what the engine said when it was asked to `action` (an infinitive)."""
     reason = " ".join(text.split()).rstrip(".") or "no reason given"
     unknown = EnvironmentFault(f"Docker could not {action}: {reason}.", f"Check the engine (docker info) and its log, {LOCAL}.")
-    return known_fault(text, action) or unknown
+    return recognized_fault(text, action) or unknown
 
 
-def fault(error: BaseException, action: str, address: str = "") -> VotesyncError:
+def fault_from_error(error: BaseException, action: str, address: str = "") -> VotesyncError:
     """The error for an exception of the SDK or of the libraries below it."""
     for cause in _chain(error):
-        explanation = getattr(cause, "explanation", None)
-        if explanation:
+        if explanation := getattr(cause, "explanation", None):
             return fault_from_text(str(explanation), action)
-        unreachable = _unreachable(cause, address)
-        if unreachable is not None:
+        if unreachable := _unreachable(cause, address):
             return unreachable
     return fault_from_text(str(error), action)
 
 
 @contextlib.contextmanager
-def translated(action: str, address: str = "") -> Iterator[None]:
-    """Turn whatever the SDK raises inside into an error of `votesync_cli.errors`.
+def translated(action: str, ignore: Collection[int] = ()) -> Iterator[None]:
+    """Turn whatever the SDK raises inside into an error of `votesync_cli.errors`; a status to `ignore` ends the block.
 
     Raises: EnvironmentFault, CommandFailed.
     """
-    import urllib3.exceptions
-    from docker.errors import DockerException
-
     try:
         yield
     except (DockerException, OSError, urllib3.exceptions.HTTPError) as error:  # APIError and requests' errors are OSErrors
-        raise fault(error, action, address) from None
+        if getattr(error, "status_code", None) not in ignore:
+            raise fault_from_error(error, action) from None
 
 
 def _unreachable(cause: BaseException, address: str) -> EnvironmentFault | None:
     where = f" at {address}" if address else ""
     start, socket, join, restart = _WAYS if platform.IS_POSIX else _WAYS_ON_WINDOWS
     code = getattr(cause, "winerror", None)  # of a named pipe: that is no OSError
+    refusal = f"Cannot connect to the Docker Engine{where}"
     if isinstance(cause, FileNotFoundError) or code == _NO_FILE:
-        return EnvironmentFault(
-            f"Cannot connect to the Docker Engine{where}: the {socket} does not exist.", f"Start it ({start}), {LOCAL}."
-        )
+        return EnvironmentFault(f"{refusal}: the {socket} does not exist.", f"Start it ({start}), {LOCAL}.")
     if isinstance(cause, PermissionError) or code == _DENIED:
-        hint = f"Join its group ({join}, then log in again), {LOCAL}."
-        return EnvironmentFault(f"Cannot connect to the Docker Engine{where}: permission denied.", hint)
+        return EnvironmentFault(f"{refusal}: permission denied.", f"Join its group ({join}, then log in again), {LOCAL}.")
     if isinstance(cause, ConnectionError | EOFError):
-        return EnvironmentFault(
-            f"Cannot connect to the Docker Engine{where}: the connection failed.", f"Start it ({start}), {LOCAL}."
-        )
+        return EnvironmentFault(f"{refusal}: the connection failed.", f"Start it ({start}), {LOCAL}.")
     if isinstance(cause, TimeoutError) or "Timeout" in type(cause).__name__:
-        hint = f"Restart it ({restart}), {LOCAL}."
-        return EnvironmentFault(f"The Docker Engine{where} did not respond in time.", hint)
+        return EnvironmentFault(f"The Docker Engine{where} did not respond in time.", f"Restart it ({restart}), {LOCAL}.")
     return None
 
 
 def _chain(error: BaseException) -> Iterator[BaseException]:
     """The exception and its causes, which the SDK hides in `args`, `reason`, `__cause__` or `__context__`."""
-    seen: set[int] = set()
-    todo = [error]
-    while todo:
-        cause = todo.pop(0)
-        if id(cause) in seen:
-            continue
-        seen.add(id(cause))
+    causes = [error]
+    for cause in causes:  # grows meanwhile
         yield cause
         under = (*cause.args, getattr(cause, "reason", None), cause.__cause__, cause.__context__)
-        todo.extend(item for item in under if isinstance(item, BaseException))
+        causes += [item for item in under if isinstance(item, BaseException) and item not in causes]

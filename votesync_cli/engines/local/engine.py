@@ -14,6 +14,7 @@ import dataclasses
 import json
 import os
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -23,14 +24,16 @@ from pathlib import Path
 
 from node_runtime.net import control
 from node_runtime.net.kept_faults import FAULTS
-from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Progress, Sieve
-from votesync_cli.engines.local import logs, services, state
+from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve, already_exists, no_response
+from votesync_cli.engines.local import logs, services
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
-from votesync_cli.engines.local.ports import LOOPBACK, Reservations, rewriter
-from votesync_cli.engines.local.state import Damaged, LocalState, Ports, Record
+from votesync_cli.engines.local.ports import Reservations, rewriter
+from votesync_cli.engines.local.state import Damaged, LocalState, Ports, Record, load_state, save_state
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.project.project_files import locked, make_directory, owner_of
+from votesync_cli.progress import say
+from votesync_cli.project.project_files import locked, make_directory, user_of
 from votesync_cli.project.services import ComposeProject, Service
+from votesync_cli.project.spec import LOOPBACK
 
 _LOCK_WAIT = 10.0  # seconds that a verb waits for another one to finish its step
 _HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds
@@ -48,7 +51,7 @@ class LocalEngine(Engine):
         """Release the reserved ports; running services keep theirs."""
         self._reservations.release()
 
-    def prepare(self, project: ComposeProject, progress: Progress) -> None:
+    def prepare(self, project: ComposeProject) -> None:
         """Choose the ports.
 
         Raises: EnvironmentFault where a published port is taken.
@@ -58,22 +61,18 @@ class LocalEngine(Engine):
                 "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'
             )
         if project.exposed is not None:
-            progress(f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Docker's can let them.")
+            say(f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Docker's can let them.")
         with self._changing(project) as lifecycle:
             previous = lifecycle.state.ports if lifecycle.state.records else {}
             lifecycle.state.ports = self._assigned(project, previous)
-            state.save(_place(project), lifecycle.state)
+            save_state(_place(project), lifecycle.state)
             if moved := services.moved_ports(project, previous, lifecycle.state.ports):
-                progress(moved)
+                say(moved)
 
     def create(self, project: ComposeProject, service: Service) -> None:
-        """Start a service for the first time.
-
-        Raises: CommandFailed where it exists already.
-        """
         with self._changing(project) as lifecycle:
             if service.name in lifecycle.state.records:
-                raise CommandFailed(f"{service.name} already exists.", "See `votesync ps`, then run the command again.")
+                raise already_exists(service.name)
             if any(node.name not in lifecycle.state.ports for node in project.nodes):
                 lifecycle.state.ports = self._assigned(project, lifecycle.state.ports)
             record = Record(
@@ -87,7 +86,7 @@ class LocalEngine(Engine):
                 spawn=os.urandom(8).hex(),
                 started_at=time.time(),
                 start_period=service.healthcheck.start_period if service.healthcheck else None,
-                user=owner_of(service),
+                user=user_of(service),
             )
             for kept in service.data_dir.glob(f"{FAULTS}*") if service.data_dir is not None else ():
                 kept.unlink(missing_ok=True)  # of a service that was removed
@@ -114,19 +113,16 @@ class LocalEngine(Engine):
         lifecycle.end(name, timeout)
 
     def kill(self, project: ComposeProject, name: str) -> None:
-        """SIGKILL, for a paused service too."""
         lifecycle = self._lifecycle(project)
         if lifecycle.look(name).own is None:
             lifecycle.need(name, "running")
         lifecycle.end(name, 0.0)
 
     def pause(self, project: ComposeProject, name: str) -> None:
-        """SIGSTOP."""
-        self._lifecycle(project).pause(name)
+        self._lifecycle(project).leave(name, "running", signal.SIGSTOP)
 
     def unpause(self, project: ComposeProject, name: str) -> None:
-        """SIGCONT."""
-        self._lifecycle(project).unpause(name)
+        self._lifecycle(project).leave(name, "paused", signal.SIGCONT)
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """End a service and forget it: its record, its log, its exit code. Its data stays."""
@@ -135,7 +131,7 @@ class LocalEngine(Engine):
             lifecycle = self._lifecycle(project)
             lifecycle.end(name)
             if (record := lifecycle.state.records.pop(name, None)) is not None:
-                state.save(place, lifecycle.state)
+                save_state(place, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
                     shutil.rmtree(control.own_place(data_dir), ignore_errors=True)
             for left in (place / f"{name}.log", *place.glob(f"{name}.*.exit")):
@@ -166,8 +162,6 @@ class LocalEngine(Engine):
     def logs(
         self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
-        """What the services wrote, in the order of time; with `follow`, until all of them have ended."""
-
         def running() -> bool:
             lifecycle = self._lifecycle(project)
             return any(lifecycle.look(name).own is not None for name in names)
@@ -176,11 +170,9 @@ class LocalEngine(Engine):
         return logs.read(paths, since, running if follow else None, sieve)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        """The end of its log file; nothing where there is none."""
-        return logs.last_lines(_place(project) / f"{name}.log", count)
+        return logs.end_of(_place(project) / f"{name}.log", count)
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        """What is in its log file; nothing where there is none."""
         with contextlib.suppress(FileNotFoundError), (_place(project) / f"{name}.log").open("rb") as stream:
             while piece := stream.read(1 << 20):
                 yield piece
@@ -209,7 +201,6 @@ class LocalEngine(Engine):
         return Finished(done.returncode, done.stdout, done.stderr)
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        """Ask the node's admin socket."""
         lifecycle = self._lifecycle(project, strict=True)
         record = lifecycle.record(name)
         lifecycle.need(name, "running")
@@ -218,8 +209,7 @@ class LocalEngine(Engine):
         try:
             return control.ask(record.environment["DATA_DIR"], request, timeout)
         except TimeoutError:
-            message = f"{name} did not respond within {timeout:g} seconds."
-            raise TimedOut(message, "See `votesync ps` and the log of the node.") from None
+            raise no_response(name, timeout, "See `votesync ps` and the log of the node.") from None
         except (KeyError, OSError, ValueError) as error:
             message = f"{name} does not respond: {getattr(error, 'strerror', None) or error}."
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
@@ -245,7 +235,7 @@ class LocalEngine(Engine):
         """The project's services. A damaged state file counts as empty, unless `strict`: then Damaged is raised."""
         place = _place(project)
         try:
-            return Lifecycle(place, state.load(place))
+            return Lifecycle(place, load_state(place))
         except Damaged:
             if strict:
                 raise
@@ -268,13 +258,13 @@ class LocalEngine(Engine):
     def _locked(self, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
         place = _place(project)
         # Supervisors write there, so it belongs to whom the services run as; a broken compose file names nobody.
-        make_directory(place, owner_of(project.services[0]) if project.services else None)
+        make_directory(place, user_of(project.services[0]) if project.services else None)
         return locked(place / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
 
 
 def _user(project: ComposeProject, record: Record) -> tuple[int, int] | None:
     """Whom a service runs as; what its user started runs as that user under `sudo`, too."""
-    return record.user or next((owner_of(one) for one in project.services if one.name == record.service), None)
+    return record.user or next((user_of(one) for one in project.services if one.name == record.service), None)
 
 
 def _place(project: ComposeProject) -> Path:

@@ -20,7 +20,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.local.processes import MARK, PART, MarkedProcess, look, make_mark, marked, send_signal, service_of
-from votesync_cli.engines.local.state import LocalState, Record, save
+from votesync_cli.engines.local.state import LocalState, Record, save_state
+from votesync_cli.engines.polling import ticks, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL where nobody says otherwise
@@ -124,7 +125,7 @@ class Lifecycle:
             supervisor, own = self._spawn(record, keep)
         except EnvironmentFault:
             del self.state.records[record.service]
-            save(self._directory, self.state)
+            save_state(self._directory, self.state)
             raise
         self._write(dataclasses.replace(record, own=own, supervisor=supervisor))
 
@@ -136,56 +137,43 @@ class Lifecycle:
             dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), keep
         )
 
-    def signal(self, name: str, number: signal.Signals) -> bool:
+    def _signal(self, name: str, number: signal.Signals) -> bool:
         """Signal the service's own process; False where it has none."""
         own = self.look(name).own
         return own is not None and send_signal(own, number)
 
-    def pause(self, name: str) -> None:
-        """SIGSTOP, and wait until it has taken effect.
+    def leave(self, name: str, state: str, number: signal.Signals) -> None:
+        """Pause or resume a service with a signal, and wait until it has left its `state`.
 
-        Raises: CommandFailed where the service does not run.
+        Raises: CommandFailed where it is in another one.
         """
-        self.need(name, "running")
-        self.signal(name, signal.SIGSTOP)
-        _await(lambda: self.look(name).state != "running", _REACTION)
-
-    def unpause(self, name: str) -> None:
-        """SIGCONT.
-
-        Raises: CommandFailed where the service is not paused.
-        """
-        self.need(name, "paused")
-        self.signal(name, signal.SIGCONT)
-        _await(lambda: self.look(name).state != "paused", _REACTION)
+        self.need(name, state)
+        self._signal(name, number)
+        _await(lambda: self.look(name).state != state, _REACTION)
 
     def end(self, name: str, grace: float = _GRACE) -> None:
         """SIGTERM, then SIGKILL after `grace` seconds; returns when none of its processes is left, even if none was running."""
-        if grace and self.signal(name, signal.SIGTERM):
-            self.signal(name, signal.SIGCONT)  # a paused process does not act on SIGTERM
+        if grace and self._signal(name, signal.SIGTERM):
+            self._signal(name, signal.SIGCONT)  # a paused process does not act on SIGTERM
             _await(lambda: self.look(name).own is None, grace)
-        self.signal(name, signal.SIGKILL)
-        if _await(lambda: self._is_gone(name), 1.0):
+        self._signal(name, signal.SIGKILL)
+        if _await(lambda: not self._processes(name), 1.0):
             return
         # The supervisor has lost its way: it goes too, with whatever it was just starting.
-        deadline = time.monotonic() + _REACTION
-        while not self._is_gone(name):
-            life = self.look(name)
-            for seen in filter(None, (life.supervisor, life.own)):
-                send_signal(seen, signal.SIGKILL)
-            if time.monotonic() > deadline:
-                raise EnvironmentFault(
-                    f"{name} did not exit after SIGKILL.", "Its disk may be hanging: check `dmesg`, then try again."
-                )
-            time.sleep(0.01)
+        for _ in ticks(_REACTION, 0.01):
+            if not (processes := self._processes(name)):
+                return
+            for process in processes:
+                send_signal(process, signal.SIGKILL)
+        raise EnvironmentFault(f"{name} did not exit after SIGKILL.", "Its disk may be hanging: check `dmesg`, then try again.")
 
-    def _is_gone(self, name: str) -> bool:
+    def _processes(self, name: str) -> list[MarkedProcess]:
         life = self.look(name)
-        return life.own is None and life.supervisor is None
+        return [process for process in (life.supervisor, life.own) if process is not None]
 
     def _write(self, record: Record) -> None:
         self.state.records[record.service] = record
-        save(self._directory, self.state)
+        save_state(self._directory, self.state)
 
     def _exit_file(self, record: Record) -> Path:
         return self._directory / f"{record.service}.{record.spawn}.exit"
@@ -242,11 +230,4 @@ def _exit_code(file: Path) -> int | None:
 
 
 def _await(condition: Callable[[], bool], limit: float) -> bool:
-    deadline = time.monotonic() + limit
-    pause = 0.001
-    while not condition():
-        if time.monotonic() >= deadline:
-            return False
-        time.sleep(pause)
-        pause = min(pause * 2, 0.05)
-    return True
+    return wait_until(condition, limit, 0.005)

@@ -9,19 +9,21 @@ import heapq
 import math
 import os
 import re
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import attrgetter
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol import votelog
 from votesync_cli.engines.base import LogLine, Sieve
+from votesync_cli.engines.polling import ticks
 
 _POLL = 0.1  # seconds between two checks for new lines
 _LIVENESS = 0.5  # seconds between two checks whether any service still runs
 _LONGEST = 1 << 20  # bytes of a line; longer ones are split
 _NEAR = 1 << 16  # bytes that are read rather than searched
 _WORDY = 100  # lines without a time that may follow each other, such as a traceback
+_BY_TIME = attrgetter("at")
 _STAMPED = re.compile(rb'\{"ts":(\d{1,12}\.\d{1,9}),"mono":\d+,"node":\d+,"event":"[^"]+".*\}\n?\Z')
 
 
@@ -137,15 +139,14 @@ def _skip(file: BinaryIO, since: float) -> None:
         middle = (low + high) // 2
         _to_data(file, middle)
         file.readline(_LONGEST)  # the rest of a line
-        events = (votelog.decode(file.readline(_LONGEST)) for _ in range(_WORDY))
-        ts = next((float(event["ts"]) for event in events if event is not None), math.inf)
+        ts = next(filter(None, (_time_of(file.readline(_LONGEST)) for _ in range(_WORDY))), math.inf)
         low, high = (middle, high) if ts < since else (low, middle)
     file.seek(low)
     if low:
         file.readline(_LONGEST)
 
 
-def last_lines(path: Path, count: int) -> list[str]:
+def end_of(path: Path, count: int) -> list[str]:
     """The last lines of a file, read from its end; none if there is no file."""
     pieces: list[bytes] = []
     try:
@@ -172,33 +173,23 @@ def read(
     start = since or 0.0
     tails = [LogTail(service, path, start, sieve) for service, path in paths.items()]
     try:
-        yield from _after(start, heapq.merge(*(tail.read() for tail in tails), key=_time))
+        yield from _after(start, heapq.merge(*(tail.read() for tail in tails), key=_BY_TIME))
         if running is not None:
             yield from _follow(tails, start, running)
-        yield from _after(start, heapq.merge(*(tail.last() for tail in tails), key=_time))
+        yield from _after(start, heapq.merge(*(tail.last() for tail in tails), key=_BY_TIME))
     finally:
         for tail in tails:
             tail.close()
 
 
 def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> Iterator[LogLine]:
-    asked = -_LIVENESS
-    while True:
-        now = time.monotonic()
-        ended = False
-        if now - asked >= _LIVENESS:
-            # Checked before the files are read, which then contain all that an ended service wrote.
-            asked, ended = now, not running()
-        news = sorted((placed for tail in tails for placed in tail.read()), key=_time)
-        yield from (placed.line for placed in news if placed.line.ts >= start or not placed.line.ts)
-        if ended:
-            return
-        time.sleep(_POLL)
+    is_running = True
+    while is_running:
+        is_running = running()  # before the files are read, which then contain all that an ended service wrote
+        for _ in ticks(_LIVENESS if is_running else 0, _POLL):
+            news = sorted((placed for tail in tails for placed in tail.read()), key=_BY_TIME)
+            yield from (placed.line for placed in news if placed.line.ts >= start or not placed.line.ts)
 
 
 def _after(start: float, lines: Iterable[_Placed]) -> Iterator[LogLine]:
     return (placed.line for placed in lines if placed.at >= start)
-
-
-def _time(placed: _Placed) -> float:
-    return placed.at

@@ -17,10 +17,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.engines.local.state import load
+from votesync_cli.engines.local.state import load_state
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.project.spec import LOOPBACK
 
-LOOPBACK = "127.0.0.1"
 LAST_PORT = 65535
 _COMMON = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
 _MOST = 8192  # bytes of a project's name, which is a path
@@ -63,7 +63,7 @@ class Reservations:
 def _is_port_of(project: Path, port: int) -> bool:
     """Whether this project still exists and has the port; one that this user cannot read counts only while it runs."""
     try:
-        return any(port in mapped.values() for mapped in load(project).ports.values())
+        return any(port in mapped.values() for mapped in load_state(project).ports.values())
     except EnvironmentFault:
         return False
 

@@ -14,10 +14,11 @@ from pathlib import Path
 
 import node_runtime
 from node_runtime.protocol.config import TLS_VARIABLES, parse_links
-from votesync_cli.engines.local.ports import LAST_PORT, LOOPBACK, rewriter
+from votesync_cli.engines.local.ports import LAST_PORT, rewriter
 from votesync_cli.engines.local.state import Ports
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject, Service
+from votesync_cli.project.spec import LOOPBACK
 
 _DEFAULT_PORTS = {"PORT": 5000, "CLUSTER_PORT": 6000}  # plus the node's id
 _KEYS = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.project_files import give, unusable
+from votesync_cli.project.project_files import give, unusable, using
 
 _FORMAT = 1
 
@@ -59,7 +59,7 @@ class Damaged(EnvironmentFault):
     """The state file cannot be read; what runs can still be found by its mark."""
 
 
-def load(directory: Path) -> LocalState:
+def load_state(directory: Path) -> LocalState:
     """The state in this directory; an empty one where there is none, or where it is a copy of another project's.
 
     Raises: Damaged, EnvironmentFault.
@@ -81,7 +81,7 @@ def load(directory: Path) -> LocalState:
     return state
 
 
-def save(directory: Path, state: LocalState) -> None:
+def save_state(directory: Path, state: LocalState) -> None:
     """Replace the state file.
 
     On a full disk, a state that became shorter is written over the old one, since `down` must not need space to free
@@ -91,7 +91,7 @@ def save(directory: Path, state: LocalState) -> None:
     """
     file, draft = directory / "state.json", directory / "state.json.new"
     data = json.dumps({"format": _FORMAT, **asdict(state)}, indent=1).encode()
-    try:
+    with using(directory):
         try:
             draft.write_bytes(data)
             give(draft)
@@ -104,8 +104,6 @@ def save(directory: Path, state: LocalState) -> None:
             with file.open("r+b") as out:
                 out.write(data)
                 out.truncate()
-    except OSError as error:
-        raise unusable(directory, error) from None
 
 
 def _from_json(data: Any) -> LocalState:

@@ -5,17 +5,20 @@ The node's code comes as a config, its keys as secrets, so the hosts need no ima
 
 from __future__ import annotations
 
+import io
 import math
+import zipfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from votesync_cli.engines.docker.build_context import node_sources
 from votesync_cli.engines.swarm import labels
 from votesync_cli.project.services import ComposeProject, Service
 
 STATE_DIR = "/var/lib/votesync"
 CODE = "/opt/votesync/node_runtime.zip"
-KEYS = "/run/secrets/votesync"
+SECRETS_DIR = "/run/secrets/votesync"
 _SECOND = 1_000_000_000  # nanoseconds
 
 
@@ -53,7 +56,7 @@ def service_name(project: ComposeProject, service: str) -> str:
     return f"{project.name}_{service}"
 
 
-def environment(project: ComposeProject, service: Service, place: Placement, run: str) -> dict[str, str]:
+def _environment(project: ComposeProject, service: Service, place: Placement, run: str) -> dict[str, str]:
     """What the container is told. Its directories are in its one volume, whatever the compose file mounts where."""
     variables = {name: value for name, value in service.environment.items() if name != "MARKS_DIR"}
     variables |= {"START_IF": "data/state"} if service.role == "node" else {}
@@ -68,10 +71,10 @@ def environment(project: ComposeProject, service: Service, place: Placement, run
         "PYTHONPATH": CODE,
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
-        "TLS_CA": f"{KEYS}/ca.pem",
-        "TLS_CERT": f"{KEYS}/cert.pem",
-        "TLS_KEY": f"{KEYS}/key.pem",
-        "CLIENT_TOKEN_FILE": f"{KEYS}/token",
+        "TLS_CA": f"{SECRETS_DIR}/ca.pem",
+        "TLS_CERT": f"{SECRETS_DIR}/cert.pem",
+        "TLS_KEY": f"{SECRETS_DIR}/key.pem",
+        "CLIENT_TOKEN_FILE": f"{SECRETS_DIR}/token",
     }
 
 
@@ -106,7 +109,7 @@ def _container(
     return {
         "Command": ["python3", "-m", "node_runtime", "supervise", *_command(service)],
         "Hostname": service.name,
-        "Env": [f"{name}={value}" for name, value in environment(project, service, place, run).items()],
+        "Env": [f"{name}={value}" for name, value in _environment(project, service, place, run).items()],
         "User": "0:0",
         "Mounts": [
             {"Type": "volume", "Source": labels.volume_name(project, service.name, place.label), "Target": STATE_DIR},
@@ -149,3 +152,12 @@ def _published(service: Service, place: Placement) -> list[dict[str, Any]]:
         {"Protocol": "tcp", "TargetPort": target, "PublishedPort": published, "PublishMode": "host"}
         for target, published in ports.items()
     ]
+
+
+def zipped_code() -> bytes:
+    """The node's code as one archive, from which Python imports it. The same code makes the same bytes."""
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w") as archive:
+        for path, source in node_sources().items():
+            archive.writestr(zipfile.ZipInfo(path), source, zipfile.ZIP_DEFLATED)
+    return data.getvalue()

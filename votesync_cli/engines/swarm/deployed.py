@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from votesync_cli.engines.swarm import labels
@@ -67,16 +66,3 @@ def _state(tasks: Sequence[Mapping[str, Any]], host: str, image: str) -> tuple[s
     if "No such image" in failure:
         return "dead", f"{host} has no image {image}. Load it there: docker save {image} | ssh {host} docker load"
     return "restarting", f"The swarm has not started it on {host} yet{f': {failure}' if failure else ''}"
-
-
-def to_json(services: Iterable[Deployed]) -> str:
-    """A note of them, for when no manager answers."""
-    return json.dumps([asdict(service) for service in services], indent=1) + "\n"
-
-
-def from_json(text: str) -> list[Deployed]:
-    """What `to_json` noted.
-
-    Raises: ValueError, TypeError where it is damaged.
-    """
-    return [Deployed(**row) for row in json.loads(text)]

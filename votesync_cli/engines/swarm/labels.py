@@ -6,12 +6,11 @@ the next `up` finds the same volume again. Whoever moves a service by hand moves
 
 from __future__ import annotations
 
-import secrets
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from votesync_cli.project.services import ComposeProject, Service
+from votesync_cli.project.services import ComposeProject
 
 PROJECT = "io.votesync.project"
 SERVICE = "io.votesync.service"
@@ -61,9 +60,6 @@ class Host:
             is_unknown=status.get("State") == "unknown",
         )
 
-    def __str__(self) -> str:
-        return f"{self.name} ({self.address})"
-
 
 def of_project(project: ComposeProject) -> dict[str, list[str]]:
     """The filter for all that the project has in the swarm."""
@@ -83,29 +79,3 @@ def volume_name(project: ComposeProject, service: str, place: str) -> str:
 def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Host | None:
     """The host that has the service's volume."""
     return next((host for host in hosts if place_label(project, service) in host.labels), None)
-
-
-def homeless(project: ComposeProject, hosts: Iterable[Host]) -> list[Service]:
-    """The services that have no volume on any host yet."""
-    candidates = list(hosts)
-    return [service for service in project.services if host_of(project, service.name, candidates) is None]
-
-
-def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, dict[str, str]]:
-    """The labels to add, by host id, so that each service has a place: evenly, first on hosts with the fewest of its role.
-
-    Hosts whose names are in `silent` do not answer, and get nothing if there are others.
-    """
-    ready = [host for host in sorted(hosts, key=lambda host: host.name) if host.is_ready]
-    usable = [host for host in ready if host.name not in silent] or ready
-    load = {(host.id, role): 0 for host in usable for role in ("node", "client", "links")}
-    for service in project.services:
-        host = host_of(project, service.name, usable)
-        if host is not None:
-            load[host.id, service.role] += 1
-    added: dict[str, dict[str, str]] = {}
-    for service in homeless(project, hosts):
-        emptiest = min(usable, key=lambda host: load[host.id, service.role])
-        load[emptiest.id, service.role] += 1
-        added.setdefault(emptiest.id, {})[place_label(project, service.name)] = secrets.token_hex(4)
-    return added

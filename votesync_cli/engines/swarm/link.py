@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from node_runtime.tls import identity
+from votesync_cli.engines.base import no_response
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 CONNECT_SECONDS = 2.0
@@ -17,7 +18,7 @@ _SLACK = 5.0  # seconds that a reply may take, more than the request allows for 
 _DOCTOR = "`votesync doctor --engine swarm` shows which hosts and ports cannot be reached."
 
 
-class Reply(NamedTuple):
+class SupervisorReply(NamedTuple):
     """What the supervisor said, and the bytes after it."""
 
     header: dict[str, Any]
@@ -32,7 +33,7 @@ class SupervisorLink:
         self._stream = connection.makefile("rb")
         self._title = title
 
-    def ask(self, op: str, body: bytes = b"", timeout: float = 5.0, **request: object) -> Reply:
+    def ask(self, op: str, body: bytes = b"", timeout: float = 5.0, **request: object) -> SupervisorReply:
         """Send a request and wait for its reply; `timeout` is what the work on the other side may take, in seconds.
 
         Raises: CommandFailed where it is refused, TimedOut, EnvironmentFault where the connection is lost.
@@ -46,16 +47,16 @@ class SupervisorLink:
             if len(data) < header["body"]:
                 raise ValueError("it ended within a reply")
         except TimeoutError:
-            raise TimedOut(f"{self._title} did not respond within {timeout:g} seconds.", _DOCTOR) from None
+            raise no_response(self._title, timeout, _DOCTOR) from None
         except (OSError, ValueError) as error:
             raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR) from None
         if header.get("ok") is not True:
             raise self._refusal(header, timeout)
-        return Reply(header, data)
+        return SupervisorReply(header, data)
 
     def _refusal(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
         if header.get("kind") == "TimeoutError":
-            return TimedOut(f"{self._title} did not respond within {timeout:g} seconds.", "See `votesync ps`.")
+            return no_response(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
             return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", "See `votesync ps`.")
         return CommandFailed(f"{self._title} refused: {header.get('error')}.", "See `votesync ps`.")

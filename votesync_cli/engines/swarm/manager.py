@@ -10,26 +10,28 @@ import copy
 import hashlib
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from votesync_cli.engines.base import Progress
+from docker.api.client import APIClient
+from docker.errors import APIError
+
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.sdk_errors import translated
+from votesync_cli.engines.polling import ticks
 from votesync_cli.engines.swarm import labels
 from votesync_cli.engines.swarm.create import MountedFile, service_name
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.labels import Host
 from votesync_cli.errors import EnvironmentFault, UsageError
+from votesync_cli.progress import say
+from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
 
-if TYPE_CHECKING:
-    from docker.api.client import APIClient
-
-HEARTBEAT = 120  # seconds between two reports of a host that suit votesync; without three, the swarm replaces its containers
+_HEARTBEAT = 120  # seconds between two reports of a host that suit votesync; without three, the swarm replaces its containers
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"
 _SECOND = 1_000_000_000  # nanoseconds
 _POLL = 0.5  # seconds between two attempts
-_ELECTION = 30.0  # seconds in which the managers elect a leader
+ELECTION = 30.0  # seconds in which the managers elect a leader
 _LEADERLESS = (
     "does not have a leader",
     "lost quorum",
@@ -49,12 +51,12 @@ class Manager:
         self._api: Any = api  # the stubs have no types for what a swarm needs
 
     @classmethod
-    def connect(cls, timeout: float) -> Manager:
-        """Connect to the engine that the docker command would use; `timeout` in seconds.
+    def connect(cls) -> Manager:
+        """Connect to the engine that the docker command would use.
 
         Raises: EnvironmentFault where it does not answer, or manages no swarm.
         """
-        api, info = open_api(timeout)
+        api, info = open_api(ELECTION)  # during one, no manager says anything
         swarm = info.get("Swarm") or {}
         if swarm.get("ControlAvailable"):
             return cls(api)
@@ -73,21 +75,21 @@ class Manager:
         """Close the connections."""
         self._api.close()
 
-    def hosts(self, patience: float = _ELECTION) -> Sequence[Host]:
+    def hosts(self, patience: float = ELECTION) -> Sequence[Host]:
         """All hosts of the swarm."""
         return [Host.read(node) for node in self._do("list the hosts", self._api.nodes, patience=patience)]
 
-    def be_patient(self, project: ComposeProject, asked: str, progress: Progress) -> None:
+    def be_patient(self, project: ComposeProject, asked: str) -> None:
         """Let the swarm give silent hosts more time while this project exists, if that is `asked` for: seconds between reports.
 
         The setting is the whole swarm's, so labels of the swarm say what it was, and for which projects it was changed.
         """
         if not asked:
             period = _period(self._do("inspect the swarm", self._api.inspect_swarm)["Spec"])
-            if 0 < period < HEARTBEAT * _SECOND and not self.deployed(project):
-                progress(
+            if 0 < period < _HEARTBEAT * _SECOND and not self.deployed(project):
+                say(
                     f"The swarm replaces the containers of a host that is silent for {3 * period // _SECOND} s."
-                    f" {HEARTBEAT_VARIABLE}={HEARTBEAT} gives it more time (docs/HOSTS.md)."
+                    f" {HEARTBEAT_VARIABLE}={_HEARTBEAT} gives it more time (docs/HOSTS.md)."
                 )
             return
         if not asked.isdecimal() or not 1 <= int(asked) <= 3600:
@@ -99,7 +101,7 @@ class Manager:
             swarm_labels |= {labels.HEARTBEAT: f"{before} {now}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": now}
 
-        progress(f"Hosts of the swarm report every {asked} s, until `votesync down` restores what was set before")
+        say(f"Hosts of the swarm report every {asked} s, until `votesync down` restores what was set before")
         self._change_swarm(change)
 
     def be_as_before(self, project: ComposeProject) -> None:
@@ -126,24 +128,6 @@ class Manager:
 
         self._do("change the swarm's heartbeat", attempt)
 
-    def place(self, project: ComposeProject, progress: Progress, silent: Callable[[], Collection[str]]) -> None:
-        """Label the hosts so that each service of the project has one; those that have one stay there.
-
-        `silent` finds out which hosts do not answer, if that matters.
-        """
-        hosts, until = self.hosts(), time.monotonic() + _ELECTION
-        while any(host.is_unknown for host in hosts) and labels.homeless(project, hosts) and time.monotonic() < until:
-            time.sleep(_POLL)  # a manager that has just been elected learns within seconds who is there
-            hosts = self.hosts()
-        if not labels.homeless(project, hosts):
-            return
-        if not any(host.is_ready for host in hosts):
-            raise EnvironmentFault("No host of the swarm is ready.", "See `docker node ls`.")
-        for identity, added in labels.assign(project, hosts, silent()).items():
-            name = next(host.name for host in hosts if host.id == identity)
-            progress(f"Placing {', '.join(label.rpartition('.')[2] for label in added)} on {name}")
-            self.label(identity, added)
-
     def label(self, host: str, changes: Mapping[str, str | None]) -> None:
         """Set labels of a host; None removes one."""
 
@@ -155,14 +139,12 @@ class Manager:
 
         self._do("label a host", change)
 
-    def deployed(self, project: ComposeProject, patience: float = _ELECTION) -> list[Deployed]:
+    def deployed(self, project: ComposeProject, patience: float = ELECTION) -> list[Deployed]:
         """The project's services; `patience` in seconds, where the managers are electing a leader."""
-        filters = labels.of_project(project)
-        services = self._do("list the services", lambda: self._api.services(filters=filters), patience=patience)
+        services = self._list("services", labels.of_project(project), patience)
         if not services:
             return []
-        identities = [item["ID"] for item in services]
-        tasks = self._do("list the tasks", lambda: self._api.tasks(filters={"service": identities}), patience=patience)
+        tasks = self._list("tasks", {"service": [item["ID"] for item in services]}, patience)
         newest = sorted(tasks, key=lambda task: str(task["CreatedAt"]), reverse=True)
         hosts = self.hosts(patience)
         return [
@@ -177,7 +159,7 @@ class Manager:
     def first_port(self, project: ComposeProject) -> int:
         """The port of the supervisor of node 0: the one it has, or the first of a free range."""
         taken = set[int]()
-        for item in self._do("list the services", self._api.services):
+        for item in self._list("services", {}):
             service_labels = item["Spec"].get("Labels") or {}
             if service_labels.get(labels.PROJECT) == project.name and labels.PORT in service_labels:
                 return int(service_labels[labels.PORT]) // _PORTS * _PORTS
@@ -190,29 +172,23 @@ class Manager:
 
     def network(self, project: ComposeProject) -> str:
         """The id of the project's overlay network, which is created if there is none."""
-        name = f"{project.name}_default"
-        networks = self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project)))
-        if not networks:
-            network_labels = {labels.PROJECT: project.name}
-            made = self._do(
-                "create the network",
-                lambda: self._api.create_network(
-                    name, driver="overlay", attachable=True, labels=network_labels, check_duplicate=True
-                ),
-            )
-            return str(made["Id"])
-        return str(networks[0]["Id"])
+        if networks := self._list("networks", labels.of_project(project)):
+            return str(networks[0]["Id"])
+        settings = {"driver": "overlay", "attachable": True, "labels": {labels.PROJECT: project.name}, "check_duplicate": True}
+        return str(
+            self._do("create the network", lambda: self._api.create_network(f"{project.name}_default", **settings))["Id"]
+        )
 
     def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
         """A config or a secret with this content, which is created unless it exists. Neither can ever change."""
         full = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
         kind = "secret" if is_secret else "config"
-        ask = self._api.secrets if is_secret else self._api.configs
         make = self._api.create_secret if is_secret else self._api.create_config
 
         def stored() -> str | None:
-            existing = self._do(f"list the {kind}s", lambda: ask(filters={"name": full}))
-            return next((str(item["ID"]) for item in existing if item["Spec"]["Name"] == full), None)
+            return next(
+                (str(item["ID"]) for item in self._list(f"{kind}s", {"name": full}) if item["Spec"]["Name"] == full), None
+            )
 
         identity = stored()
         if identity is None:
@@ -225,20 +201,20 @@ class Manager:
 
         With `labels.LEFT`, those whose seats were left by a member.
         """
-        configs = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{kind}={project.name}"]}))
+        configs = self._list("configs", {"label": [f"{kind}={project.name}"]})
         return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in configs}
 
     def owners(self, project: ComposeProject) -> set[str]:
         """The authorities of those who started the nodes that left journals under this name."""
-        configs = self._do("list the marks", lambda: self._api.configs(filters={"label": [f"{labels.MARK}={project.name}"]}))
+        configs = self._list("configs", {"label": [f"{labels.MARK}={project.name}"]})
         return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in configs} - {""}
 
-    def mark(self, project: ComposeProject, name: str, authority: str, kind: str = labels.MARK) -> None:
+    def mark(self, project: ComposeProject, name: str, kind: str = labels.MARK) -> None:
         """Note that a node has a journal from now on, or with `labels.LEFT` that a member has left its seat.
 
         The managers keep that, whatever becomes of the node's host.
         """
-        mark_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority}
+        mark_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint}
         title = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
         self._once(f"mark {name}", lambda: self._api.create_config(title, name.encode(), labels=mark_labels))
 
@@ -259,30 +235,29 @@ class Manager:
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove services that are left, the network, the configs and the secrets."""
-        filters = labels.of_project(project)
-        removed = []
-        for service in self.deployed(project):
-            self.remove(project, service.service)
-            removed.append(service.service)
+        removed = [service.service for service in self.deployed(project)]
+        for name in removed:
+            self.remove(project, name)
         self.be_as_before(project)
         removed += self._remove_networks(project)
-        for item in self._do("list the configs", lambda: self._api.configs(filters=filters)):
-            self._remove("remove a config", self._api.remove_config, item["ID"])
-        for item in self._do("list the secrets", lambda: self._api.secrets(filters=filters)):
-            self._remove("remove a secret", self._api.remove_secret, item["ID"])
+        for kind, remove in ("config", self._api.remove_config), ("secret", self._api.remove_secret):
+            for item in self._list(f"{kind}s", labels.of_project(project)):
+                self._remove(f"remove a {kind}", remove, item["ID"])
         return removed
 
     def _remove_networks(self, project: ComposeProject) -> Sequence[str]:
         """Remove them for good: while containers are still ending, the swarm may forget that it was asked to."""
-        removed, until = set[str](), time.monotonic() + _ELECTION
-        while networks := self._do("list the networks", lambda: self._api.networks(filters=labels.of_project(project))):
+        removed = set[str]()
+        for _ in ticks(ELECTION, _POLL):
+            if not (networks := self._list("networks", labels.of_project(project))):
+                return sorted(removed)
             for network in networks:
                 self._remove("remove the network", self._api.remove_network, network["Id"])
                 removed.add(str(network["Name"]))
-            if time.monotonic() > until:
-                raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
-            time.sleep(_POLL)
-        return sorted(removed)
+        raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
+
+    def _list(self, kind: str, filters: Mapping[str, Any], patience: float = ELECTION) -> Any:
+        return self._do(f"list the {kind}", lambda: getattr(self._api, kind)(filters=filters), patience=patience)
 
     def _once(self, what: str, make: Callable[[], object]) -> None:
         """Create what was not there before; if it is there now, an attempt that seemed to fail has not."""
@@ -297,14 +272,12 @@ class Manager:
         call: Callable[[], Any],
         busy: Sequence[str] = (),
         done: Sequence[str] = (),
-        patience: float = _ELECTION,
+        patience: float = ELECTION,
     ) -> Any:
         """Make a call, and again while the managers elect a leader or the error has words of `busy`.
 
         An error with words of `done` counts as success. Words are matched since the swarm's status codes vary.
         """
-        from docker.errors import APIError
-
         deadline = time.monotonic() + patience
         while True:
             with translated(what):

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-
+from votesync_cli.engines.polling import wait_until
 from votesync_cli.insight.numbers import evenness, spread
 from votesync_cli.insight.report.clients import OrderReader, clients
 from votesync_cli.lab.cluster import Cluster
@@ -13,8 +12,7 @@ from votesync_cli.runs.case import Case, Overrides
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
 
-PATIENCE = 10.0  # seconds for entries that were acknowledged to be written: some nodes answer too early
-LOOK = 0.05  # seconds between two looks
+WRITTEN_WITHIN = 10.0  # seconds for entries that were acknowledged to be written: some nodes answer too early
 
 
 def measure(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
@@ -26,9 +24,7 @@ def measure(contender: Contender, nodes: int, messages: int, engine: str | None 
         before = _sent(cluster)
         with cluster.load(nodes, messages) as load:
             pass
-        deadline = time.monotonic() + PATIENCE
-        while _written(cluster) < load.acked and time.monotonic() < deadline:
-            time.sleep(LOOK)
+        wait_until(lambda: _written(cluster) >= load.acked, WRITTEN_WITHIN, 0.05)
         sent = _sent(cluster) - before
         case = Case.named("compare", cluster.output, Overrides(history=cluster.history))
         evidence = case.evidence()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+
 from votesync_cli.insight.report.chart import LETTER, Chart, linear
 from votesync_cli.insight.report.plots import NARROW, WIDE, Plot, by_row, waits
 from votesync_cli.lab.compare.results import MEANING, Comparison
@@ -31,19 +33,13 @@ def plots(result: Comparison) -> list[Plot]:
             chart.bar("rate", 0, each, f"{name}: {each:.1f}", row)
         return chart
 
-    figures = []
-    if counted:
-        alt = "; ".join(f"{name} {each:.1f}" for name, each in counted)
-        figures.append(
-            Plot("Messages for an entry", alt, *(messages(size).svg("Messages for an entry", alt) for size in (WIDE, NARROW)))
-        )
-    if waited:
-        alt = "; ".join(f"{name}: half wait up to {wait.p50} µs, all up to {wait.most} µs" for name, wait in waited)
-        figures.append(
-            Plot(
-                "How long clients wait",
-                alt,
-                *(waits(waited, size, left).svg("How long clients wait", alt) for size in (WIDE, NARROW)),
-            )
-        )
-    return figures
+    def plot(title: str, parts: Iterable[str], draw: Callable[[int], Chart]) -> list[Plot]:
+        alt = "; ".join(parts)
+        return [Plot(title, alt, *(draw(width).svg(title, alt) for width in (WIDE, NARROW)))] if alt else []
+
+    costs = (f"{name} {each:.1f}" for name, each in counted)
+    spans = (f"{name}: half wait up to {wait.p50} µs, all up to {wait.most} µs" for name, wait in waited)
+    return [
+        *plot("Messages for an entry", costs, messages),
+        *plot("How long clients wait", spans, lambda width: waits(waited, width, left)),
+    ]

@@ -14,7 +14,7 @@ from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.result import Part, Table
 from votesync_cli.votes.text import duration
 
-PROGRESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by standing still
+_LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by standing still
 
 
 class Contender(NamedTuple):
@@ -76,10 +76,9 @@ class ContenderResult:
 
 def fate(played: Played) -> str:
     """What became of a node in a scenario, in a word. To break a promise about the file is worse than to stand still."""
-    broken = {finding.promise for finding in played.findings if finding.grade is Grade.BROKEN}
     if not played.findings:
         return "-"
-    return "BREAKS" if broken - PROGRESS else "stops" if broken else "survives"
+    return "BREAKS" if played.broken.keys() - _LIVENESS else "stops" if played.broken else "survives"
 
 
 _ROWS: Sequence[tuple[str, Callable[[ContenderResult], str]]] = (
@@ -143,7 +142,7 @@ class Comparison:
 
 def _first(column: ContenderResult) -> str:
     for played in column.played:
-        for finding in played.findings:
-            if finding.shown is not None and finding.promise not in PROGRESS:
-                return f"{column.contender.name}: {finding.shown.what}. See: {column.card.again(played)}"
+        for promise, story in played.broken.items():
+            if promise not in _LIVENESS:
+                return f"{column.contender.name}: {story.what}. See: {column.card.again(played)}"
     return ""

@@ -19,24 +19,23 @@ from votesync_cli.lab.compare.contenders import contenders
 from votesync_cli.lab.compare.measure import measure
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
-from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.play import play
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.progress import say, told_to
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 
-AT_ONCE = 6  # clusters
-SHOWN = ("all-at-once", "equal-times", "dead-node", "frozen-node", "restart", "minority-cut", "loss", "duplicates")
+_AT_ONCE = 6  # clusters
+USUAL_SCENARIOS = ("all-at-once", "equal-times", "dead-node", "frozen-node", "restart", "minority-cut", "loss", "duplicates")
 
-NodesArgument = Annotated[
+ProgramsArgument = Annotated[
     list[str],
     typer.Argument(
         metavar="NODE...", help='Python files, or commands that start a node: "python my_node.py".', show_default=False
     ),
 ]
 CountOption = Annotated[int, typer.Option("--nodes", metavar="N", help="Number of nodes of each cluster.")]
-MessagesOption = Annotated[
+LoadOption = Annotated[
     int, typer.Option("--messages", metavar="N", help="Messages of each client while the costs are measured.")
 ]
 ScenarioOption = Annotated[
@@ -48,16 +47,16 @@ ScenarioOption = Annotated[
         autocompletion=completions.listed(*SCENARIOS),
     ),
 ]
-HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
+PlotsOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
 
 
 def compare(
     common: Common,
-    programs: NodesArgument,
+    programs: ProgramsArgument,
     nodes: CountOption = 5,
-    messages: MessagesOption = 100,
+    messages: LoadOption = 100,
     scenario: ScenarioOption = None,
-    html: HtmlOption = None,
+    html: PlotsOption = None,
 ) -> Comparison:
     """Compare nodes of your own with votesync's: what an entry costs, how long clients wait, and what each node survives.
 
@@ -68,7 +67,7 @@ def compare(
       votesync compare examples/nodes/*.py
       votesync compare "python my_node.py" --html compare.html
     """
-    names = scenario or SHOWN
+    names = scenario or USUAL_SCENARIOS
     check_known("scenario", names, SCENARIOS)
     entrants = contenders(programs)
     costs = [_measured(one, nodes, messages, common.engine) for one in entrants]
@@ -94,7 +93,7 @@ def _played(entrants: Sequence[Contender], names: Sequence[str], engine: str | N
     """The scenarios of each program, many at once, since they mostly wait."""
     say(f"Playing {', '.join(names)}.")
     over = threading.Event()
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(_AT_ONCE) as pool:
         tasks = [[pool.submit(_play, one, name, engine, over) for name in names] for one in entrants]
         try:
             yield from (tuple(task.result() for task in those) for those in tasks)
@@ -109,9 +108,8 @@ def _play(contender: Contender, name: str, engine: str | None, over: threading.E
         for seed in range(1, SCENARIOS[name].seeds + 1):
             if over.is_set():
                 break
-            with told_to(lambda _: None):
-                played, _ = play(contender.node, name, seed, engine)
-            if any(finding.grade is Grade.BROKEN for finding in played.findings):
+            played, _ = play(contender.node, name, seed, engine)
+            if played.broken:
                 break
     except VotesyncError as error:
         say(f"{contender.name} cannot play {name}: {error.message}")

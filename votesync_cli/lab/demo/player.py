@@ -15,13 +15,14 @@ from typing import Any
 
 from node_runtime import platform
 from votesync_cli.common import Common
+from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
 from votesync_cli.lab.demo.process import Command
-from votesync_cli.lab.demo.scenarios import SCENARIOS, SEATS, DemoStep
+from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, DemoStep
 from votesync_cli.views.terminal import console, painted
 
 WIDTH = 78  # columns of the words: short lines can be read from the last row
-PATIENCE = 60.0  # seconds until what has to be seen is seen
+SEEN_WITHIN = 60.0  # seconds until what has to be seen is seen
 LINGER = 2.5  # seconds that the votes go on after that
 # What verbs advise whoever called them, and that the clients of a scenario have nothing more to send.
 HINTS = re.compile(r"(?m)^(Next:|  votesync |All \d+ clients have finished).*\n")
@@ -49,7 +50,7 @@ class DemoPlayer:
         if self._pauses:
             self._say("", "Press Enter to run each command. Ctrl-C ends the demo.")
         for name in names:
-            scenario = SCENARIOS[name]
+            scenario = DEMOS[name]
             self._say("", f"── {name}: {scenario.summary}", style="bold")
             steps = scenario.all_steps(engine, fresh=fresh, is_up=self.is_up)
             seats: dict[str, int] = {}
@@ -118,7 +119,7 @@ class DemoPlayer:
             self._relay(commands, lambda: command.code is not None)
             if command.code != step.code:
                 raise _failed(step, command.code or 0)
-            if not self._relay(commands, lambda: re.search(step.shows, seen()), PATIENCE if step.live else 0):
+            if not self._relay(commands, lambda: re.search(step.shows, seen()), SEEN_WITHIN if step.live else 0):
                 raise CommandFailed(f"This was not seen: {step.look}", f"`{step.command}` should have shown it.")
             if step.live:
                 self._relay(commands, lambda: False, LINGER)
@@ -131,8 +132,7 @@ class DemoPlayer:
 
     def _relay(self, commands: Sequence[Command], done: Callable[[], object], limit: float = 600.0) -> bool:
         """Print what they say until the condition is true; False where that takes too long."""
-        until = time.monotonic() + limit
-        while True:
+        for _ in ticks(limit, 0):
             for command in commands:
                 text = HINTS.sub("", command.lines(0.05).replace("\r\n", "\n"))
                 if text and not self._silent:
@@ -140,21 +140,19 @@ class DemoPlayer:
                     self._paper.file.flush()
             if done():
                 return True
-            if time.monotonic() > until:
-                return False
+        return False
 
     def _seats(self) -> dict[str, int]:
         """Who leads, and the nodes after it.
 
         Raises: TimedOut where nobody does.
         """
-        until = time.monotonic() + PATIENCE
-        while time.monotonic() < until:
+        for _ in ticks(SEEN_WITHIN):
             command = Command("votesync status --json", self._directory).finish()
             rows = [json.loads(line) for line in command.output.splitlines() if line.startswith("{")]
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
             if len(leaders) == 1:
-                return {seat: (leaders[0] + place) % len(rows) for place, seat in enumerate(SEATS)}
+                return {seat: (leaders[0] + place) % len(rows) for place, seat in enumerate(DEMO_SEATS)}
         raise TimedOut("The nodes have elected no leader.", "Is this machine very busy? Try again.")
 
     def _await_enter(self) -> None:

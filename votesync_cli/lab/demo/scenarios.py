@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from string import Template
 
-SEATS = ("leader", "second", "third")  # the node that leads when a scenario begins, and the two after it
+DEMO_SEATS = ("leader", "second", "third")  # the node that leads when a scenario begins, and the two after it
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class Demo:
 
     def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[DemoStep, ...]:
         """Its steps, between those that begin and end every scenario. `is_up`: the cluster runs, and its clients are idle."""
-        begin = (start_step(engine, self.messages, fresh=fresh),) if not is_up else (AGAIN,) if self.messages > 1 else ()
+        begin = (start_step(engine, self.messages, fresh=fresh),) if not is_up else (RESUME,) if self.messages > 1 else ()
         return (*begin, *self.steps, *((STOP,) if self.messages > 1 else ()), PROOF)
 
 
@@ -69,7 +69,7 @@ def start_step(engine: str, messages: int, *, fresh: bool = False) -> DemoStep:
     )
 
 
-AGAIN = DemoStep("The clients send again.", "votesync start clients", "the same five nodes go on.", r"Started client")
+RESUME = DemoStep("The clients send again.", "votesync start clients", "the same five nodes go on.", r"Started client")
 STOP = DemoStep(
     "The clients stop, so the file no longer changes.", "votesync stop clients", "the nodes keep running.", r"Stopped client"
 )
@@ -80,7 +80,7 @@ PROOF = DemoStep(
     r" 11 rules \(",
 )
 
-SCENARIOS: Mapping[str, Demo] = {
+DEMOS: Mapping[str, Demo] = {
     "vote": Demo(
         "A message is voted on and written",
         "What a round is",

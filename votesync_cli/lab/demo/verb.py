@@ -9,7 +9,7 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -18,10 +18,10 @@ import typer
 from node_runtime import platform
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.engines.choice import DOCKER_ANSWERS_WITHIN
+from votesync_cli.engines.choice import connect_docker
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.flags import check_known
-from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.lab.demo.scenarios import DEMOS
 from votesync_cli.progress import say
 from votesync_cli.project.services import OUTPUT
 from votesync_cli.project.spec import DEFAULT_BASE_IMAGE
@@ -30,7 +30,7 @@ from votesync_cli.result import Answer, Table
 NamesArgument = Annotated[
     list[str] | None,
     typer.Argument(
-        metavar="[SCENARIO]...", help="Scenarios to play; default: list them.", autocompletion=completions.listed(*SCENARIOS)
+        metavar="[SCENARIO]...", help="Scenarios to play; default: list them.", autocompletion=completions.listed(*DEMOS)
     ),
 ]
 AutoOption = Annotated[bool, typer.Option("--auto", help="Do not wait for Enter between the steps.")]
@@ -52,10 +52,10 @@ def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, 
       votesync demo vote retry --auto   two of them, without waiting for Enter
     """
     if not names:
-        rows = [{"scenario": name, "summary": scenario.summary} for name, scenario in SCENARIOS.items()]
+        rows = [{"scenario": name, "summary": scenario.summary} for name, scenario in DEMOS.items()]
         table = Table(("scenario", "what it shows"), tuple((row["scenario"], row["summary"]) for row in rows))
         return Answer((table, "", "Play one: votesync demo dead-leader"), rows)
-    check_known("scenario", names, SCENARIOS)
+    check_known("scenario", names, DEMOS)
     played = _play(common, list(dict.fromkeys(names)), auto=auto, kept=directory)
     after = _next(names[-1], common.engine)
     return Answer((f"Next: {after}",) if directory is None else _kept(directory.resolve(), after), played)
@@ -72,7 +72,13 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
     for number in platform.ENDINGS:  # a closed terminal ends the demo as Ctrl-C does; a shell's background ignores that
         signal.signal(number, signal.default_int_handler)
     engine = _engine(common)
-    with _place(kept) as directory:
+    with (
+        contextlib.nullcontext(kept)
+        if kept
+        else tempfile.TemporaryDirectory(prefix="demo-", ignore_cleanup_errors=True) as place
+    ):
+        directory = Path(place).resolve()  # its name is that of the project
+        directory.mkdir(parents=True, exist_ok=True)
         pauses = not auto and not common.json and sys.stdin.isatty() and sys.stdout.isatty()
         player = DemoPlayer(common, directory, pauses=pauses)
         try:
@@ -92,31 +98,15 @@ def _settle_environment(common: Common) -> None:
     os.environ |= {"NO_COLOR": "1"} if common.no_color else {}
 
 
-@contextlib.contextmanager
-def _place(kept: Path | None) -> Iterator[Path]:
-    """The directory to play in; its name is that of the project."""
-    if kept is not None:
-        kept.mkdir(parents=True, exist_ok=True)
-        yield kept.resolve()
-        return
-    made = Path(tempfile.mkdtemp(prefix="demo-"))
-    try:
-        yield made
-    finally:
-        shutil.rmtree(made, ignore_errors=True)
-
-
 def _engine(common: Common) -> str:
     """The engine to play on. `auto` is docker if it can start at once, without pulling an image."""
     if not platform.IS_POSIX and common.engine in {None, "auto"}:
         return "docker"
     if common.engine != "auto":
         return common.engine or "local"
-    from votesync_cli.engines.docker.engine import DockerEngine
-
     base = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     try:
-        with contextlib.closing(DockerEngine.connect(DOCKER_ANSWERS_WITHIN)) as engine:
+        with contextlib.closing(connect_docker()) as engine:
             if engine.has_image(base):
                 return "docker"
         why = f"The image {base} is not on this machine (docker pull {base})."
@@ -128,7 +118,7 @@ def _engine(common: Common) -> str:
 
 def _next(name: str, engine: str | None) -> str:
     """The command that plays the scenario after this one, on the engine that was asked for; after the last, the first."""
-    names = list(SCENARIOS)
+    names = list(DEMOS)
     return f"votesync demo {names[(names.index(name) + 1) % len(names)]}" + (f" --engine {engine}" if engine else "")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 from xml.etree import ElementTree as Xml
@@ -11,7 +11,8 @@ from xml.etree import ElementTree as Xml
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES, SUITE_NAMES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.result import Part, Table, plural
+from votesync_cli.lab.grade.story import FailureStory
+from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.verify.findings import names as list_of
 
 
@@ -23,6 +24,11 @@ class Played:
     seed: int
     findings: tuple[PromiseGrade, ...]
     seconds: float = 0.0
+
+    @property
+    def broken(self) -> dict[str, FailureStory]:
+        """The promises that it broke, each with its counterexample."""
+        return {finding.promise: finding.shown for finding in self.findings if finding.shown is not None}
 
     def of(self, promise: str) -> PromiseGrade:
         """The finding for a promise."""
@@ -83,10 +89,9 @@ class Card:
     def _shown(self, row: CardRow) -> Iterator[Part]:
         """The smallest counterexample: scenarios are played from the simplest on."""
         first = min(row.broken, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed))
-        shown = first.of(row.promise).shown
-        assert shown is not None
+        shown = first.broken[row.promise]
         yield f"\n{PROMISES[row.promise]}? No: {shown.what}."
-        yield shown.quote
+        yield Quote(shown.lines)
         yield f"{SCENARIOS[first.scenario].summary} Again: {self.again(first)}"
 
     def again(self, played: Played) -> str:
@@ -124,27 +129,20 @@ class Card:
         root = Xml.Element("testsuites", name="votesync grade")
         for promise, title in SUITE_NAMES.items():
             suite = Xml.SubElement(root, "testsuite", name=title)
-            counts = {Grade.KEPT: 0, Grade.BROKEN: 0, Grade.UNTRIED: 0}
             for name in dict.fromkeys(played.scenario for played in self.played):
-                runs = [played for played in self.played if played.scenario == name]
-                counts[self._case(suite, promise, name, runs)] += 1
-            suite.set("tests", str(sum(counts.values())))
-            suite.set("failures", str(counts[Grade.BROKEN]))
-            suite.set("skipped", str(counts[Grade.UNTRIED]))
+                self._add_case(suite, promise, name)
+            for total, path in ("tests", "testcase"), ("failures", "*/failure"), ("skipped", "*/skipped"):
+                suite.set(total, str(len(suite.findall(path))))
         Xml.indent(root)
         return Xml.tostring(root, encoding="unicode", xml_declaration=True) + "\n"
 
-    def _case(self, suite: Xml.Element, promise: str, name: str, runs: Sequence[Played]) -> Grade:
-        seconds = sum(played.seconds for played in runs)
+    def _add_case(self, suite: Xml.Element, promise: str, name: str) -> None:
+        runs = tuple(played for played in self.played if played.scenario == name)
+        row, seconds = Card(self.node, runs)._row(promise), sum(played.seconds for played in runs)
         case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
-        broken = next((played for played in runs if played.of(promise).grade is Grade.BROKEN), None)
-        if broken is not None:
-            shown = broken.of(promise).shown
-            assert shown is not None
+        if row.broken:
+            shown = row.broken[0].broken[promise]
             failure = Xml.SubElement(case, "failure", message=shown.what)
-            failure.text = "\n".join([*(f"{kind}: {text}" for kind, text in shown.lines), self.again(broken)])
-            return Grade.BROKEN
-        if all(played.of(promise).grade is Grade.UNTRIED for played in runs):
+            failure.text = "\n".join([*(f"{kind}: {text}" for kind, text in shown.lines), self.again(row.broken[0])])
+        elif not row.exercised:
             Xml.SubElement(case, "skipped", message="not exercised")
-            return Grade.UNTRIED
-        return Grade.KEPT

@@ -11,7 +11,6 @@ import socket
 import threading
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
 from node_runtime.client.history import History, now_mono
@@ -22,34 +21,9 @@ from votesync_cli.lab.grade.trial import TrialMessage
 from votesync_cli.verify.findings import text_of
 
 TICK = 0.05  # seconds between two looks at the clock while a client waits
-PAUSE = 0.02  # seconds before it tries again what failed at once
+RETRY_AFTER = 0.02  # seconds before it tries again what failed at once
 LONGEST_REPLY = 200  # bytes of an answer that are kept
-SILENCE = 1.5  # seconds until a client asks another node, if it may
-
-
-@dataclass(slots=True)
-class PendingMessage:
-    """A message on its way; see `Message`. `is_over`: it got an answer after which there is no use in sending it again."""
-
-    session: str
-    seq: int
-    time: int
-    text: str
-    sent: list[tuple[int, int]] = field(default_factory=list)
-    answered: int | None = None
-    answerer: int | None = None
-    replies: list[tuple[int, int, str]] = field(default_factory=list)
-    is_over: bool = False
-
-    @property
-    def request(self) -> bytes:
-        """Its line."""
-        return append_requests(self.session, self.seq, [(self.time, self.text)])[0]
-
-    def message(self) -> TrialMessage:
-        """For the judge."""
-        sent, replies = tuple(self.sent), tuple(self.replies)
-        return TrialMessage(self.session, self.seq, self.time, self.text, sent, self.answered, self.answerer, replies)
+MOVE_AFTER = 1.5  # seconds until a client asks another node, if it may
 
 
 class NodeConnection:
@@ -99,10 +73,10 @@ class NodeConnection:
 
 
 class TrialClient:
-    """One session. Its own node is the first of `nodes`; it asks the others too if it `moves`, after `SILENCE` or an error."""
+    """One session. Its own node is the first of `nodes`; if it `moves`, it asks others after `MOVE_AFTER` or an error."""
 
     def __init__(self, addresses: Mapping[int, Address], history: History, reader: FileReader, *, moves: bool) -> None:
-        self.drafts: list[PendingMessage] = []
+        self.drafts: list[TrialMessage] = []
         self.nodes = list(addresses)
         self._links = {node: NodeConnection(address) for node, address in addresses.items()}
         self._history = history
@@ -112,17 +86,17 @@ class TrialClient:
         self._lock = threading.Lock()
         history.begin(1, None)
 
-    def draft(self, stamp: int, text: str | None = None) -> PendingMessage:
+    def draft(self, stamp: int, text: str | None = None) -> TrialMessage:
         """The next message; its text is its number unless one is given."""
         seq = len(self.drafts) + 1
-        self.drafts.append(PendingMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
+        self.drafts.append(TrialMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
         return self.drafts[-1]
 
     def go_home(self) -> None:
         """Ask the own node first again."""
         self._at = 0
 
-    def deliver(self, draft: PendingMessage, halt: threading.Event, only: int | None = None) -> bool:
+    def deliver(self, draft: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
         """Send a message until it is answered, `halt` is set, or there is no use in it; whether it was answered.
 
         `only`: by this node.
@@ -130,16 +104,16 @@ class TrialClient:
         moves = self._moves and only is None
         while not halt.is_set() and not draft.is_over:
             node = self.nodes[self._at] if only is None else only
-            if self.try_node(node, draft, halt, SILENCE if moves else None):
+            if self.try_node(node, draft, halt, MOVE_AFTER if moves else None):
                 return True
             self._at = (self._at + 1) % len(self.nodes) if moves else self._at
-            halt.wait(PAUSE)
+            halt.wait(RETRY_AFTER)
         return False
 
     def try_node(
         self,
         node: int,
-        draft: PendingMessage,
+        draft: TrialMessage,
         halt: threading.Event,
         silence: float | None = None,
         pause: threading.Event | None = None,
@@ -150,25 +124,24 @@ class TrialClient:
         """
         link = self._links[node]
         until = None if silence is None else time.monotonic() + silence
-        try:
+        with contextlib.suppress(OSError):  # the node is gone, or has closed the connection: that is no answer
             if not link.is_open:
                 link.send(hello_request(draft.session))
                 if not self._is_welcome(draft, node, link.line(until, halt)):
                     link.close()
                     return False
+            (request,) = append_requests(draft.session, draft.seq, [(draft.time, draft.text)])
             self._note_sent(draft, node)
             if pause is None:
-                link.send(draft.request)
+                link.send(request)
             else:
-                link.send(draft.request[:20])
+                link.send(request[:20])
                 while not pause.wait(TICK) and not halt.is_set():
                     pass
-                link.send(draft.request[20:])
+                link.send(request[20:])
             while (line := link.line(until, halt)) is not None:
                 if (outcome := self._heard(draft, node, line)) is not None:
                     return outcome
-        except OSError:
-            pass  # the node is gone, or has closed the connection: that is no answer
         link.close()
         return False
 
@@ -180,7 +153,7 @@ class TrialClient:
 
     # --- what is noted ---
 
-    def _note_sent(self, draft: PendingMessage, node: int) -> None:
+    def _note_sent(self, draft: TrialMessage, node: int) -> None:
         with self._lock:
             mono = now_mono()
             if draft.sent:
@@ -190,7 +163,7 @@ class TrialClient:
             self._history.barrier()
             draft.sent.append((mono, node))
 
-    def _is_welcome(self, draft: PendingMessage, node: int, line: bytes | None) -> bool:
+    def _is_welcome(self, draft: TrialMessage, node: int, line: bytes | None) -> bool:
         """Whether the node answered `hello`, as votesync's own clients expect it."""
         reply = _object(line or b"")
         if reply.get("ok") is True and isinstance(reply.get("last_seq"), int):
@@ -200,13 +173,13 @@ class TrialClient:
             draft.is_over = reply.get("retry") is not True
         return False
 
-    def _heard(self, draft: PendingMessage, node: int, line: bytes) -> bool | None:
+    def _heard(self, draft: TrialMessage, node: int, line: bytes) -> bool | None:
         """Judge a line: True for the acknowledgement, False for another answer, None if it is about another message."""
         mono, reply = now_mono(), _object(line)
         if reply.get("ok") is True and reply.get("session") == draft.session and isinstance(seq := reply.get("seq"), int):
             if seq != draft.seq:
                 return None
-            self._reader.check_answer(draft.session, draft.seq, draft.time, draft.text)
+            self._reader.check_answer(draft)
             with self._lock:
                 self._history.ok(seq, None, None, mono)
                 if draft.answered is None:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from time import time_ns
 
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.lab.grade.clients import PendingMessage, TrialClient
+from votesync_cli.lab.grade.clients import TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
+from votesync_cli.lab.grade.trial import TrialMessage
 
 BREATH = 0.005  # seconds between two messages of a client while a fault is being done
 DECADE = 315_360_000_000_000  # microseconds
@@ -38,12 +39,7 @@ class Crowd:
         self._phase = phase
         self._others = threading.Event()  # a slow client goes on when all others are done
         self._pool = ThreadPoolExecutor(3 * len(clients))  # twins need two besides their client
-        work: dict[str, Callable[[int, TrialClient], list[PendingMessage]]] = {
-            "again": self._again,
-            "twins": self._twins,
-            "slow": self._slow,
-        }
-        does = work.get(phase.manner, self._each)
+        does = {"again": self._again, "twins": self._twins, "slow": self._slow}.get(phase.manner, self._each)
         self._running = [self._pool.submit(does, place, client) for place, client in enumerate(self._clients)]
 
     @property
@@ -53,7 +49,7 @@ class Crowd:
             self._others.set()
         return all(one.done() for one in self._running)
 
-    def end(self) -> list[PendingMessage]:
+    def end(self) -> list[TrialMessage]:
         """Stop the clients; the messages that were not answered.
 
         Raises: OSError where a history could not be written.
@@ -66,14 +62,14 @@ class Crowd:
 
     # --- manners: each returns the messages without an answer ---
 
-    def _each(self, place: int, client: TrialClient) -> list[PendingMessage]:
+    def _each(self, place: int, client: TrialClient) -> list[TrialMessage]:
         """Send messages as long as the faults are being done, and then as many as the phase wants."""
         left = self._phase.messages
-        stamps, texts = _stamps(self._phase.manner, place), _texts(self._phase.manner)
+        contents = _contents(self._phase.manner, place)
         old = [draft for draft in client.drafts if draft.answered is None]
         while left > 0:
             left -= self.acted.is_set()
-            draft = old.pop(0) if old else client.draft(next(stamps), next(texts))
+            draft = old.pop(0) if old else client.draft(*next(contents))
             if not client.deliver(draft, self.halt):
                 return [draft]
             self.answers += 1
@@ -81,13 +77,13 @@ class Crowd:
                 self.halt.wait(BREATH)
         return []
 
-    def _slow(self, place: int, client: TrialClient) -> list[PendingMessage]:
+    def _slow(self, place: int, client: TrialClient) -> list[TrialMessage]:
         if place:
             return self._each(place, client)
         draft = client.draft(time_ns() // 1000)
         return [] if client.try_node(client.nodes[0], draft, self.halt, pause=self._others) else [draft]
 
-    def _again(self, place: int, client: TrialClient) -> list[PendingMessage]:
+    def _again(self, place: int, client: TrialClient) -> list[TrialMessage]:
         """Send what was answered once more, to the own node and to the next one."""
         for draft in [draft for draft in client.drafts if draft.answered is not None]:
             for node in client.nodes[:2]:
@@ -96,7 +92,7 @@ class Crowd:
                 self.answers += 1
         return []
 
-    def _twins(self, place: int, client: TrialClient) -> list[PendingMessage]:
+    def _twins(self, place: int, client: TrialClient) -> list[TrialMessage]:
         for _ in range(self._phase.messages):
             draft = client.draft(time_ns() // 1000)
             both = [self._pool.submit(client.deliver, draft, self.halt, node) for node in client.nodes[:2]]
@@ -106,20 +102,9 @@ class Crowd:
         return []
 
 
-def _stamps(manner: str, place: int) -> Iterator[int]:
-    """The times that a client gives its messages."""
+def _contents(manner: str, place: int) -> Iterator[tuple[int, str | None]]:
+    """The times and the texts that a client gives its messages; None: their numbers."""
     for number in count():
-        now = time_ns() // 1000
-        match manner:
-            case "ties":
-                yield 1
-            case "skewed":
-                yield now + DECADE * (place - 1) * (-1 if number % 3 == 2 else 1)
-            case _:
-                yield now
-
-
-def _texts(manner: str) -> Iterator[str | None]:
-    """The texts of a client's messages; None: their numbers."""
-    for number in count():
-        yield TEXTS[number % len(TEXTS)] if manner == "texts" else None
+        skew = DECADE * (place - 1) * (-1 if number % 3 == 2 else 1) if manner == "skewed" else 0
+        stamp = 1 if manner == "ties" else time_ns() // 1000 + skew
+        yield stamp, TEXTS[number % len(TEXTS)] if manner == "texts" else None

@@ -6,7 +6,7 @@ nothing can be written twice.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -47,7 +47,7 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
     broken = next(_violations(trial, promise), None)
     if broken is not None:
         return PromiseGrade(promise, Grade.BROKEN, broken)
-    return PromiseGrade(promise, Grade.KEPT if _EXERCISED[promise](trial) else Grade.UNTRIED)
+    return PromiseGrade(promise, Grade.KEPT if _is_exercised(trial, promise) else Grade.UNTRIED)
 
 
 # --- broken ---
@@ -101,52 +101,25 @@ def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
 # --- exercised ---
 
 
-def _is_awaited(promise: str) -> Callable[[Trial], bool]:
-    """Whether answers were awaited that prove the promise; a fault that hit nothing makes them prove nothing."""
-
-    def look(trial: Trial) -> bool:
-        is_fault_due = promise in (named.MINORITY, named.RECOVERY)
-        return any(
-            awaited.proves == promise and awaited.messages and (not is_fault_due or any(fault.hit for fault in trial.faults))
-            for awaited in trial.awaited
-        )
-
-    return look
-
-
-def _has_overtaking(trial: Trial) -> bool:
-    """Whether a client sent a message after another client had got an answer."""
-    answers = {session: min(moments) for session, moments in _answers(trial).items()}
-    return any(
-        moment < message.began for message in trial.messages for name, moment in answers.items() if name != message.session
-    )
+def _is_exercised(trial: Trial, promise: str) -> bool:
+    """Whether the run could have broken the promise."""
+    if promise == named.PREFIX:
+        return trial.looks > 1
+    if promise in named.RULES:  # `verify` had all that it needs for the promise's first rule, and something to find
+        verdict = next(_verdicts(trial, promise), None)
+        return verdict is not None and verdict.status is Status.PASS and _has_occasion(trial, promise)
+    if promise in (named.MINORITY, named.RECOVERY) and not any(fault.hit for fault in trial.faults):
+        return False
+    return any(awaited.proves == promise and awaited.messages for awaited in trial.awaited)
 
 
-def _answers(trial: Trial) -> Mapping[str, list[int]]:
-    counts: dict[str, list[int]] = {}
-    for message in trial.messages:
-        if message.answered is not None:
-            counts.setdefault(message.session, []).append(message.answered)
-    return counts
-
-
-def _is_proven(promise: str, exercised: Callable[[Trial], bool]) -> Callable[[Trial], bool]:
-    """Whether `verify` had all that it needs for the promise's first rule, and something to find."""
-
-    def look(trial: Trial) -> bool:
-        first: Iterable[Verdict] = list(_verdicts(trial, promise))[:1]
-        return any(verdict.status is Status.PASS for verdict in first) and exercised(trial)
-
-    return look
-
-
-_EXERCISED: Mapping[str, Callable[[Trial], bool]] = {
-    **{promise: _is_awaited(promise) for promise in (named.ANSWERED, named.MINORITY, named.CLOCKS, named.RECOVERY)},
-    named.LOSS: _is_proven(named.LOSS, lambda trial: bool(_answers(trial))),
-    named.DOUBLE: _is_proven(named.DOUBLE, lambda trial: any(len(message.sent) > 1 for message in trial.messages)),
-    named.INVENTED: _is_proven(named.INVENTED, lambda trial: bool(_answers(trial))),
-    named.ORDER: _is_proven(named.ORDER, lambda trial: len(_answers(trial)) > 1),
-    named.TIME: _is_proven(named.TIME, _has_overtaking),
-    named.WRITER: _is_proven(named.WRITER, lambda trial: len(_answers(trial)) > 1),
-    named.PREFIX: lambda trial: trial.looks > 1,
-}
+def _has_occasion(trial: Trial, promise: str) -> bool:
+    answers = [(message.session, message.answered) for message in trial.messages if message.answered is not None]
+    match promise:
+        case named.DOUBLE:
+            return any(len(message.sent) > 1 for message in trial.messages)
+        case named.TIME:  # a client sent a message after another client had got an answer
+            return any(at < message.began and other != message.session for other, at in answers for message in trial.messages)
+        case named.ORDER | named.WRITER:
+            return len({session for session, _ in answers}) > 1
+    return bool(answers)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import replace
 
 from node_runtime.client.history import History, now_mono
+from votesync_cli.engines.polling import wait_until
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.clients import TrialClient
@@ -14,21 +16,21 @@ from votesync_cli.lab.grade.crowd import Crowd
 from votesync_cli.lab.grade.judge import judge
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.scenarios import SCENARIOS, SEATS, Phase
-from votesync_cli.lab.grade.stage import Stage
+from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.lab.grade.trial import Awaited, Trial, TrialFault, TrialMessage, blocks_of
 from votesync_cli.lab.testbed import trial_cluster
 
-PATIENCE = 10.0  # seconds without any answer until the clients give up
+GIVE_UP_AFTER = 10.0  # seconds without any answer until the clients give up
 MOST_LAG = 60.0  # seconds more, at most, in which the nodes wait for a processor: a slow machine is not their fault
 LULL = 1.0  # seconds that clients try while nobody has to answer
-POLL = 0.01
+_POLL = 0.01
 ENDS = {"heal": ("partition", "cut", "delay", "drop", "dup", "reorder"), "start": ("kill", "fill-disk"), "unpause": ("pause",)}
 
 
 class TrialPlayer:
     """Plays a scenario once."""
 
-    def __init__(self, name: str, seed: int, stage: Stage) -> None:
+    def __init__(self, name: str, seed: int, stage: TrialCluster) -> None:
         self._name, self._seed, self._stage = name, seed, stage
         self._scenario = SCENARIOS[name]
         self._reader = FileReader(stage.output)
@@ -59,12 +61,12 @@ class TrialPlayer:
         return Trial(
             self._name,
             self._seed,
-            tuple(draft.message() for client in self._clients for draft in client.drafts if draft.sent),
+            tuple(draft for client in self._clients for draft in client.drafts if draft.sent),
             tuple(self._faults),
             tuple(self._awaited),
             tuple(self._reader.sights),
             self._reader.looks,
-            self._stage.verify(),
+            self._stage.cluster.verify(),
             blocks_of(self._stage.output),
         )
 
@@ -76,27 +78,25 @@ class TrialPlayer:
             client.go_home()
         crowd = Crowd(self._clients, phase)
         try:
-            if not phase.first:
-                self._await_answers(crowd, phase)
+            if phase.faults and not phase.first:  # while messages are on their way: each seed after another number of answers
+                wait_until(lambda: crowd.answers >= self._seed * len(self._clients), GIVE_UP_AFTER, _POLL)
                 self._disturb(phase)
             crowd.acted.set()
-            self._wait(lambda: crowd.is_done, lambda: crowd.answers, PATIENCE if phase.proves else LULL)
+            self._wait(lambda: crowd.is_done, lambda: crowd.answers, GIVE_UP_AFTER if phase.proves else LULL)
         finally:
             late = crowd.end()
         if phase.proves:  # an answer is worth something once its message is in the file
-            self._wait(lambda: not self._unwritten(), lambda: len(self._unwritten()), PATIENCE)
-            missing = [*(draft.message() for draft in late), *self._unwritten()]
+            self._wait(lambda: not self._unwritten(), lambda: len(self._unwritten()), GIVE_UP_AFTER)
+            missing = [*late, *self._unwritten()]
             keys = tuple((message.session, message.seq) for message in missing)
-            self._awaited.append(Awaited(phase.proves, crowd.answers + len(late), now_mono(), PATIENCE, keys))
+            self._awaited.append(Awaited(phase.proves, crowd.answers + len(late), now_mono(), GIVE_UP_AFTER, keys))
         self._reader.look()
         if self._stage.talk() == talk:  # links that nobody uses cannot be disturbed
             self._faults = [replace(fault, hit=fault.hit and fault.verb not in ENDS["heal"]) for fault in self._faults]
 
     def _unwritten(self) -> list[TrialMessage]:
         """The messages that were answered and are not in the file."""
-        return self._reader.missing(
-            draft.message() for client in self._clients for draft in client.drafts if draft.answered is not None
-        )
+        return self._reader.missing(draft for client in self._clients for draft in client.drafts if draft.answered is not None)
 
     def _wait(self, is_done: Callable[[], bool], progress: Callable[[], int], patience: float) -> None:
         """Wait until something is done, or there is no progress for so many seconds."""
@@ -107,13 +107,7 @@ class TrialPlayer:
             late = time.monotonic() - since - patience
             if late > 0 and late > min(self._stage.lag() - lag, MOST_LAG):
                 return
-            time.sleep(POLL)
-
-    def _await_answers(self, crowd: Crowd, phase: Phase) -> None:
-        """Let the faults begin while messages are on their way: each seed after another number of answers."""
-        until = time.monotonic() + PATIENCE
-        while phase.faults and crowd.answers < self._seed * len(self._clients) and time.monotonic() < until:
-            time.sleep(POLL)
+            time.sleep(_POLL)
 
     def _disturb(self, phase: Phase) -> None:
         for words in phase.faults:
@@ -131,20 +125,20 @@ def play(command: str | None, name: str, seed: int, engine: str | None) -> tuple
 
     Raises: VotesyncError.
     """
-    began, attempts = time.monotonic(), 3
-    while True:
-        try:
-            trial = _try(command, name, seed, engine)
-            break
-        except EnvironmentFault:  # such as a port that was taken while its node was down: that tells nothing of the node
-            attempts -= 1
-            if not attempts:
-                raise
+    began = time.monotonic()
+    trial = _try(command, name, seed, engine)
     is_stuck = bool(trial.problem) or any(awaited.late for awaited in trial.awaited)
     return Played(name, seed, judge(trial), time.monotonic() - began), is_stuck
 
 
 def _try(command: str | None, name: str, seed: int, engine: str | None) -> Trial:
+    for _ in range(2):
+        with contextlib.suppress(EnvironmentFault):  # such as a port that was taken while its node was down: not its fault
+            return _try_once(command, name, seed, engine)
+    return _try_once(command, name, seed, engine)
+
+
+def _try_once(command: str | None, name: str, seed: int, engine: str | None) -> Trial:
     cluster = trial_cluster(len(SEATS), command, engine)
     try:
         cluster.up()
@@ -153,6 +147,6 @@ def _try(command: str | None, name: str, seed: int, engine: str | None) -> Trial
             raise
         return Trial(name, seed, problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
     try:
-        return TrialPlayer(name, seed, Stage(cluster, seed)).play()
+        return TrialPlayer(name, seed, TrialCluster(cluster, seed)).play()
     finally:
         cluster.close(keep=False)

@@ -12,18 +12,17 @@ from typing import Any
 
 from node_runtime.protocol.config import Address
 from votesync_cli.lab.cluster import Cluster
-from votesync_cli.verify.verdict import Report
 
 _BLOCK = re.compile(rb"^Container (\d+) $", re.MULTILINE)
 _ACTIONS = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
 
 
-class Stage:
+class TrialCluster:
     """A running cluster. `seed` makes the random choices of its links repeatable."""
 
     def __init__(self, cluster: Cluster, seed: int) -> None:
         self.output: Path = cluster.output
-        self._cluster = cluster
+        self.cluster = cluster
         self._seed = seed
         self._pids: Sequence[int] = ()
         self.addresses: Mapping[int, Address] = cluster.peers
@@ -39,12 +38,12 @@ class Stage:
             return self._act(verb, rest[0])
         if verb == "fill-disk":
             return self._fill_disk(int(rest[0]))
-        done = self._cluster.heal() if verb == "heal" else self._cluster.fault(words, seed=self._seed)
+        done = self.cluster.heal() if verb == "heal" else self.cluster.fault(words, seed=self._seed)
         return done.text if done.applied else ""
 
     def talk(self) -> int:
         """How many messages the nodes have sent each other; it never stands still where nobody counts them."""
-        nodes = self._cluster.status()
+        nodes = self.cluster.status()
         return sum(int(node["sent"]) for node in nodes) if all("sent" in node for node in nodes) else time.monotonic_ns()
 
     def lag(self) -> float:
@@ -56,22 +55,18 @@ class Stage:
                     waited += int(task.read_text("ascii").split()[1])
         return waited / 1e9
 
-    def verify(self) -> Report:
-        """Check the file. Raises: VotesyncError."""
-        return self._cluster.verify()
-
     def _act(self, verb: str, which: str) -> str:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
         meant = list(self.addresses) if which == "all" else [self._writer() if which == "writer" else int(which)]
         nodes = [row["id"] for row in self._nodes() if row["state"] == _ACTIONS[verb] and row["id"] in meant]
         if nodes:
-            getattr(self._cluster, verb)(*nodes)
+            getattr(self.cluster, verb)(*nodes)
             self._nodes()
         return f"{verb} {' '.join(map(str, nodes))}" if nodes else ""
 
     def _nodes(self) -> Sequence[Mapping[str, Any]]:
         """The nodes as they are now."""
-        nodes = [row for row in self._cluster.ps() if row["role"] == "node"]
+        nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
         self._pids = [row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"]
         return nodes
 

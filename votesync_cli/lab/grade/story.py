@@ -7,9 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from node_runtime.protocol.blocks import native_body, parse_body
+from node_runtime.protocol.blocks import parse_body
 from votesync_cli.lab.grade.trial import Trial, TrialMessage
-from votesync_cli.result import Quote
 from votesync_cli.verify.verdict import Place
 
 SHORT, LONG = 40, 160  # characters of a text and of a line that are shown
@@ -22,11 +21,6 @@ class FailureStory:
 
     what: str
     lines: tuple[tuple[str, str], ...] = ()
-
-    @property
-    def quote(self) -> Quote:
-        """For the page."""
-        return Quote(self.lines)
 
     def to_json(self) -> dict[str, Any]:
         """For `--json`."""
@@ -44,10 +38,10 @@ def story(
     missing = [message for message in messages if not any(_is_about(place, message) for place in held)]
     shown = sorted({*held, *(place for place in places if not place.source)}, key=lambda place: place.line)
     none = [("file", f"nothing of message {message.seq} of client {message.session}") for message in missing]
-    return FailureStory(what, (*lines, *quoted(shown), *none))
+    return FailureStory(what, (*lines, *_numbered(shown), *none))
 
 
-def quoted(places: Iterable[Place]) -> tuple[tuple[str, str], ...]:
+def _numbered(places: Iterable[Place]) -> tuple[tuple[str, str], ...]:
     """Lines of the file with their numbers."""
     return tuple(
         (f"line {number}" if number else "file", line if len(line) <= LONG else f"{line[:LONG]}…")
@@ -72,7 +66,7 @@ def _is_about(place: Place, message: TrialMessage) -> bool:
     if place.source:
         line = json.loads(place.text)
         return (line.get("session"), line.get("seq")) == (message.session, message.seq)
-    return place.text.endswith(f"\nMensagem: {native_body(message.session, message.time, message.text)}")
+    return place.text.endswith(message.line)
 
 
 def _fate(message: TrialMessage) -> Iterator[tuple[int, str, str]]:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from node_runtime.protocol.blocks import native_body
 from votesync_cli.verify.findings import place_of
 from votesync_cli.verify.reader import BlockBatch, read
 from votesync_cli.verify.verdict import Place, Report
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class TrialMessage:
     """A message and all that its client did about it.
 
@@ -22,10 +23,16 @@ class TrialMessage:
     seq: int
     time: int
     text: str
-    sent: tuple[tuple[int, int], ...] = ()
+    sent: list[tuple[int, int]] = field(default_factory=list)
     answered: int | None = None
     answerer: int | None = None
-    replies: tuple[tuple[int, int, str], ...] = ()
+    replies: list[tuple[int, int, str]] = field(default_factory=list)
+    is_over: bool = False  # it got an answer after which there is no use in sending it again
+
+    @property
+    def line(self) -> str:
+        """How its block ends in the file."""
+        return f"\nMensagem: {native_body(self.session, self.time, self.text)}"
 
     @property
     def began(self) -> int:

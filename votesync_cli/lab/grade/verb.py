@@ -7,7 +7,6 @@ import shlex
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from typing import Annotated, Literal
@@ -18,13 +17,12 @@ from votesync_cli import completions
 from votesync_cli.common import Common
 from votesync_cli.flags import check_known
 from votesync_cli.lab.grade.card import Card, Played
-from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.play import play
 from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
 
-NodeArgument = Annotated[
+CommandArgument = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[COMMAND]", help="What starts a node of yours, in quotes if it has options; default: votesync's own node."
@@ -32,29 +30,17 @@ NodeArgument = Annotated[
 ]
 
 
-@dataclass(frozen=True, slots=True)
-class ScenarioOptions:
-    """What is played."""
-
-    only: Annotated[
-        Literal["calm", "rough", "cruel"] | None,
-        typer.Option(
-            "--only", help="Scenarios up to this level: nothing fails (calm), a node does (rough), more does (cruel)."
-        ),
-    ] = None
-    scenario: Annotated[
-        str | None,
-        typer.Option("--scenario", metavar="NAME", help="Only this one.", autocompletion=completions.listed(*SCENARIOS)),
-    ] = None
-    seed: Annotated[
-        int | None, typer.Option("--seed", metavar="N", min=1, help="Only this one of the scenario's variants.")
-    ] = None
-
-
 def grade(
     common: Common,
-    choice: ScenarioOptions,
-    node: NodeArgument = None,
+    node: CommandArgument = None,
+    only: Annotated[
+        Literal["calm", "rough", "cruel"] | None,
+        typer.Option(help="Scenarios up to this level: nothing fails (calm), a node does (rough), more does (cruel)."),
+    ] = None,
+    scenario: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Only this one.", autocompletion=completions.listed(*SCENARIOS))
+    ] = None,
+    seed: Annotated[int | None, typer.Option(metavar="N", min=1, help="Only this one of the scenario's variants.")] = None,
     junit: Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit's XML.")] = None,
 ) -> Card:
     """Grade a node: play scenarios from calm to cruel, and tell which promises it keeps, and what breaks the others.
@@ -67,9 +53,9 @@ def grade(
       votesync grade python my_node.py                all, in about three minutes
       votesync grade python my_node.py --scenario dead-node --seed 2
     """
-    names = [choice.scenario] if choice.scenario is not None else list(scenarios_up_to(choice.only))
+    names = [scenario] if scenario is not None else list(scenarios_up_to(only))
     check_known("scenario", names, SCENARIOS)
-    runs = [(name, [choice.seed] if choice.seed else range(1, SCENARIOS[name].seeds + 1)) for name in names]
+    runs = [(name, [seed] if seed else range(1, SCENARIOS[name].seeds + 1)) for name in names]
     command = node[0] if node and len(node) == 1 else shlex.join(node or ()) or None
     card = Card(command, tuple(play_all(command, runs, common.engine)))
     if junit is not None:
@@ -89,8 +75,7 @@ def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]], eng
             if stop.is_set():
                 return
             played, is_stuck = play(command, name, seed, engine)
-            broken = [finding.promise for finding in played.findings if finding.grade is Grade.BROKEN]
-            became = f"breaks {', '.join(broken)}" if broken else "ok"
+            became = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
             say(f"{next(done):>3} of {of}  {name}, seed {seed}: {became}")
             yield played
             if is_stuck:  # it would take as long with the next seed, and tell the same

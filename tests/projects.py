@@ -1,0 +1,15 @@
+"""Projects that exist only as the text of a compose file."""
+
+from votesync_cli.project.compose_file import load, render
+from votesync_cli.project.sources import ComposeSources
+from votesync_cli.project.spec import ClusterSpec
+
+
+def parse(text, file, name, environment):
+    """What this text would say as `file`."""
+    return load(ComposeSources((file,), environment), name, text)
+
+
+def generated(directory, nodes=3, cluster="demo", **settings):
+    """The project that `generate` would write into a directory."""
+    return parse(render(ClusterSpec(cluster=cluster, nodes=nodes, **settings)), directory / "compose.yml", cluster, {})

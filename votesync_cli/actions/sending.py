@@ -1,0 +1,121 @@
+"""Sends batches of lines, each line exactly once: from next to a node, or from this machine over the network.
+
+Next to a node (`docker exec`, or on loopback), the client can die with its container. Then it is run again next to another node
+with the same session and numbers: what was written already is acknowledged again and not written again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import running_nodes
+from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.progress import say
+from votesync_cli.project.services import ComposeProject, Service
+
+_SLOWEST = 50  # lines per second; a client that takes longer counts as lost
+_STARTUP = 10.0  # seconds
+
+
+class LineBatch(NamedTuple):
+    """Lines that are sent together. `first` is the number of the first one, or None if it is not known yet."""
+
+    data: bytes
+    session: str
+    first: int | None
+    time: int  # of the first line, in Unix microseconds; the same next to every node, since it is part of the message
+    timeout: float
+
+
+Replies = list[dict[str, Any]]
+Route = Callable[[LineBatch], Replies]
+
+
+def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
+    """Send from this machine, with what a file of `votesync access` says."""
+    from node_runtime.client import credentials  # here, since most lines are sent next to a node
+    from node_runtime.client.send import Order, send_now
+
+    try:
+        access = credentials.read_access(str(file))
+    except credentials.AccessError as error:
+        raise UsageError(f"{str(error)[:1].upper()}{str(error)[1:]}.", "Create one with `votesync access > FILE`.") from None
+    nodes = sorted(access.nodes, key=lambda entry: str(entry[0]) != node)
+    if node is not None and str(nodes[0][0]) != node:
+        raise UsageError(f"{file} does not list node {node}.", f"Nodes: {', '.join(str(entry) for entry, _ in access.nodes)}.")
+
+    def send(batch: LineBatch) -> Replies:
+        order = Order(nodes if failover else nodes[:1], batch.session, batch.first, timeout=batch.timeout, time=batch.time)
+        lines = [line.rstrip("\r") for line in batch.data.decode(errors="surrogateescape").split("\n")[:-1]]
+        return send_now(replace(order, cluster=access.cluster, credentials=access.credentials), lines)
+
+    return send
+
+
+def next_to_nodes(engine: Engine, project: ComposeProject, node: str | None, *, failover: bool) -> Route:
+    """Send from next to this node, or the first one that is running. The route raises CommandFailed where none is."""
+    preferred = project.find_node(node) if node is not None else None
+
+    def send(batch: LineBatch) -> Replies:
+        nonlocal preferred
+        nodes = sorted(running_nodes(engine, project), key=lambda service: service != preferred)
+        if preferred is not None and preferred not in nodes:
+            if not failover:
+                raise CommandFailed(f"{preferred.title} is not running.", f"Run `votesync start {preferred.id}` first.")
+            say(f"{preferred.title} is not running. Sending through {nodes[0].title}.")
+        preferred = nodes[0]
+        return run_client(engine, project, nodes if failover else nodes[:1], batch)
+
+    return send
+
+
+def run_client(engine: Engine, project: ComposeProject, nodes: Sequence[Service], batch: LineBatch) -> Replies:
+    """Run the client next to one node after another until every line has a reply.
+
+    Raises: EnvironmentFault where its disk is full, CommandFailed where it cannot be run next to any of them.
+    """
+    command = ["python", "-m", "node_runtime", "client", "send", f"--session={batch.session}", f"--timeout={batch.timeout}"]
+    command += [f"--time={batch.time}", *(f"--node={node.id}={node.client_address}" for node in nodes)]
+    count, acks, refused = batch.data.count(b"\n"), dict[int, Any](), Replies()
+    problem: VotesyncError | None = None
+    for node in nodes:
+        first = batch.first or min(acks, default=None)  # the first ack of an older session numbers its lines
+        if problem is not None and first is None:
+            break  # lines may have been accepted, and without their numbers a second run could duplicate them
+        numbered = command if first is None else [*command, f"--first={first}"]
+        try:
+            finished = engine.run(project, node.name, numbered, batch.data, batch.timeout + _STARTUP + count / _SLOWEST)
+        except VotesyncError as error:
+            problem = error
+            continue
+        replies = list(_replies(finished.stdout))
+        acks = {reply["seq"]: reply for reply in replies if reply.get("ok")} | acks
+        refused = [reply for reply in replies if not reply.get("ok")]
+        if len(acks) + len(refused) >= count or ((acks or refused) and finished.code in (0, 1, 2)):
+            problem = None
+            break
+        why = finished.stderr.decode(errors="replace").strip().splitlines() or [f"exit code {finished.code}"]
+        problem = CommandFailed(f"The client next to {node.title} failed: {why[-1]}.", "See `votesync ps`.")
+        say(f"Lost {node.title}. Trying another node.")
+    if problem is not None and not acks:
+        raise problem
+    return [*(acks[seq] for seq in sorted(acks)), *refused]
+
+
+def _replies(output: bytes) -> Iterator[dict[str, Any]]:
+    """The client's replies. Raises: EnvironmentFault, CommandFailed where it says that it cannot go on."""
+    for line in output.splitlines():
+        with contextlib.suppress(ValueError):  # the client died while it wrote this
+            match json.loads(line):
+                case {"event": "failed", "error": why, "file": str(file)}:
+                    raise EnvironmentFault(f"Cannot write {file}: {why}.", "Free some disk space and try again.")
+                case {"event": "failed", "error": why}:
+                    raise CommandFailed(f"Cannot send: {why}.", "See `votesync status`.")
+                case reply:
+                    yield reply

@@ -1,0 +1,42 @@
+"""Whether a project can run in this swarm."""
+
+from __future__ import annotations
+
+from votesync_cli.engines.swarm.manager import Manager
+from votesync_cli.engines.swarm.supervisors import Supervisors
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.project.authority import authority_of
+from votesync_cli.project.project_files import MEMBERS
+from votesync_cli.project.services import ComposeProject
+
+
+def check_fitness(manager: Manager, supervisors: Supervisors, project: ComposeProject) -> None:
+    """Raise EnvironmentFault unless the compose file suits several hosts, and no other project has the same name."""
+    if any(service.role == "links" or service.is_foreign for service in project.services):
+        raise EnvironmentFault(
+            "Only votesync's own nodes run on several hosts.", "Use --engine docker or --engine local for this cluster."
+        )
+    if not project.has_copies:
+        raise EnvironmentFault(
+            "Nodes on several hosts cannot share one file.", "Give each node a copy: `votesync up --engine swarm --copies`."
+        )
+    narrow = sorted({port.host for node in project.nodes for port in node.ports} - {"", "0.0.0.0", "[::]"})
+    if narrow or not project.is_secured:
+        raise EnvironmentFault(
+            f"Docker Swarm publishes ports on all addresses of a host, not on {narrow[0]} only."
+            if narrow
+            else "Nodes on several hosts always use TLS and a token.",
+            "Use `votesync up --engine swarm --listen 0.0.0.0 --no-insecure`, and a firewall to shut others out.",
+        )
+    ours = authority_of(project).fingerprint
+    if any(service.authority != ours for service in supervisors.deployed(project).values()):
+        raise EnvironmentFault(
+            f"A project named {project.name} already runs in this swarm, started from another directory.",
+            "Give this one another name (-p NAME), or remove the other one: `votesync down --engine swarm`.",
+        )
+    has_run = (project.state_dir / "data" / MEMBERS).exists()  # then only the keys were lost (docs/HOSTS.md)
+    if not has_run and manager.owners(project) - {ours}:
+        raise EnvironmentFault(
+            f"A project named {project.name} has its journals in this swarm, started from another directory.",
+            "Give this one another name: -p NAME.",
+        )
