@@ -120,6 +120,6 @@ def _select(engine: Engine, project: ComposeProject, text: str) -> list[Service]
         return list(project.clients)
     if text in ROLES:
         return [project.find(str(node)) for node in nodes_with(engine, project, text)]
-    if near := nearest(text, (*ROLES, _CLIENTS)):
+    if all(service.name != text for service in project.services) and (near := nearest(text, (*ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {near}?")
     return [project.find(text)]

@@ -64,6 +64,7 @@ def test_the_commands_for_single_nodes(make_cluster):
     assert len(cluster.cli("kill", "all").stdout.splitlines()) == 1, "two are dead already"
     assert "nothing to kill" in cluster.cli("kill", "all", code=1).stderr
     assert cluster.cli("start", "all").stdout.count("Started node") == 3
+    assert "Started client 0 (client_1)" in cluster.cli("start", "client_1").stdout, "it is no typo of `clients`"
     refused = cluster.cli("unpause", "0", "cluster_sync_2", "9", code=2)
     assert "There is no node 9" in refused.stderr
 
