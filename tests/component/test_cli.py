@@ -324,3 +324,9 @@ def test_without_the_docker_sdk_the_local_engine_is_used(tmp_path):
     (tmp_path / "docker.py").write_text("raise ImportError(name='docker')")
     done = python(*MAIN, "up", "--dry-run", cwd=tmp_path)
     assert "local engine, since docker is not available: The Python package docker is not installed." in done.stderr
+
+
+def test_a_directory_whose_name_is_too_long_for_a_project_gets_a_way_out(tmp_path):
+    (directory := tmp_path / ("x" * 244)).mkdir()
+    assert "shorter one with -p NAME" in votesync(directory, "up", "--engine", "local", "-N", "1", code=4).stderr
+    assert list(directory.iterdir()) == []

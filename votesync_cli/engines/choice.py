@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from votesync_cli.engines.docker.engine import DockerEngine
     from votesync_cli.project.services import ComposeProject
 
+_LONGEST_NAME = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
 DOCKER_ANSWERS_WITHIN = 2.0  # seconds
 
 
@@ -106,8 +107,13 @@ def _has_services(engine: Engine, project: ComposeProject) -> bool:
 def alone(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
     """Block every other `up` and `down` of this project, since they would undo each other's changes.
 
-    Raises: EnvironmentFault where one is still at work after `wait` seconds.
+    Raises: EnvironmentFault where one is still at work after `wait` seconds, or the name is too long for its notes.
     """
+    if len(project.name) > _LONGEST_NAME:
+        raise EnvironmentFault(
+            f"The project's name has {len(project.name)} characters, but at most {_LONGEST_NAME} are possible.",
+            "Choose a shorter one with -p NAME or COMPOSE_PROJECT_NAME, or rename the directory.",
+        )
     lock = project.state_dir / f"up-{project.name}"
     with contextlib.ExitStack() as after:
         if not project.state_dir.exists():
