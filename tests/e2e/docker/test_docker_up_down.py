@@ -85,8 +85,8 @@ def test_a_project_of_the_same_name_in_another_directory_is_left_alone(make_clus
     second.variables = first.variables
     first.cli(*QUICK)
     before = containers(first.name)
-    said = second.cli(*UP, code=4).stderr
-    assert f"Another project named {first.name} is running from {first.directory}." in said
+    stderr = second.cli(*UP, code=4).stderr
+    assert f"Another project named {first.name} is running from {first.directory}." in stderr
     second.cli("down")
     assert containers(first.name) == before
     assert networks(first.name) == [f"{first.name}_default"]
@@ -104,7 +104,9 @@ def test_a_foreign_container_in_a_project_of_the_same_name_is_left_alone(make_cl
 
 def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     cluster = make_cluster("compose")
-    cluster.cli("generate", "--nodes", "2", "--clients", "1", "--messages", "15")
+    cluster.cli("generate", "--nodes", "2", "--clients", "1", "--messages", "99")
+    override = "services: {client_1: {environment: {MESSAGES: '15'}}}"  # compose's hash of the service depends on it
+    (cluster.directory / "compose.override.yml").write_text(override)
     cluster.compose("up", "-d")
     cluster.cli("wait", "--timeout", "60")
     assert cluster.output.read_text().count("Mensagem: ") == 15
@@ -129,18 +131,18 @@ def test_compose_removes_what_votesync_started(make_cluster):
 
 def test_a_missing_base_image_is_reported_with_a_solution(make_cluster):
     cluster = make_cluster("nobase")
-    said = cluster.cli(*UP, "--base-image", "localhost:1/votesync/none:1", code=4).stderr
-    assert "The image localhost:1/votesync/none:1 is not on this machine and cannot be pulled" in said
-    assert "--base-image NAME" in said
-    assert "--engine local" in said
+    stderr = cluster.cli(*UP, "--base-image", "localhost:1/votesync/none:1", code=4).stderr
+    assert "The image localhost:1/votesync/none:1 is not on this machine and cannot be pulled" in stderr
+    assert "--base-image NAME" in stderr
+    assert "--engine local" in stderr
     assert_nothing_left(cluster)
 
 
 @pytest.mark.long
 def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_cluster, old_python):
     cluster = make_cluster("oldpython")
-    said = cluster.cli(*UP, "--base-image", old_python, code=4).stderr
-    assert f"The image {old_python} has no Python 3.11 or newer." in said
+    stderr = cluster.cli(*UP, "--base-image", old_python, code=4).stderr
+    assert f"The image {old_python} has no Python 3.11 or newer." in stderr
     assert_nothing_left(cluster)
 
 
@@ -149,11 +151,11 @@ def test_an_empty_base_image_is_reported(make_cluster):
     name = f"vst{os.getpid()}-empty:1"
     _built(name, "FROM scratch\nLABEL empty=1\n")
     try:
-        said = make_cluster("empty").cli(*UP, "--base-image", name, code=4).stderr
+        stderr = make_cluster("empty").cli(*UP, "--base-image", name, code=4).stderr
     finally:
         docker("rmi", name)
-    assert f"The image {name} has no shell, which the build needs." in said
-    assert re.search(r"^Step 4/12: RUN for python in .* …$", said, re.MULTILINE), "truncated at a word, with an ellipsis"
+    assert f"The image {name} has no shell, which the build needs." in stderr
+    assert re.search(r"^Step 4/12: RUN for python in .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
 
 
 @pytest.mark.long
@@ -164,9 +166,9 @@ def test_an_existing_image_is_reused_unless_the_base_changes(make_cluster, other
     cluster.cli("down")
     assert "Building" not in cluster.cli(*QUICK).stderr
     assert cluster.inspect("cluster_sync_1")["Image"] == image
-    said = cluster.cli(*QUICK, "--base-image", other_base).stderr
-    assert f"from {other_base}" in said
-    assert "Step 1/" in said
+    stderr = cluster.cli(*QUICK, "--base-image", other_base).stderr
+    assert f"from {other_base}" in stderr
+    assert "Step 1/" in stderr
     cluster.cli("down")
 
 
@@ -201,8 +203,8 @@ def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
 def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("port")
     with socket.create_server(("127.0.0.1", port := RESERVED[1])):
-        said = cluster.cli("up", "--engine", "docker", "--nodes", "2", "--publish", str(port - 1), code=4).stderr
-    assert f"Port {port} is already in use." in said
+        stderr = cluster.cli("up", "--engine", "docker", "--nodes", "2", "--publish", str(port - 1), code=4).stderr
+    assert f"Port {port} is already in use." in stderr
     assert_nothing_left(cluster)
 
 
@@ -213,8 +215,8 @@ def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base
     name = container_name(cluster.project, cluster.project.services[0])
     docker("run", "-d", "--init", "--name", name, base_image, "sleep", "600")
     try:
-        said = cluster.cli(*UP, code=4).stderr
-        assert f"The container name {name} is taken by container" in said
+        stderr = cluster.cli(*UP, code=4).stderr
+        assert f"The container name {name} is taken by container" in stderr
         assert_nothing_left(cluster)
         assert docker("inspect", "-f", "{{.State.Running}}", name).strip() == "true"
     finally:
@@ -231,9 +233,9 @@ def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster)
     )
     victim = cluster.directory / ".votesync" / "data" / "cluster_sync_2" / "journal"
     victim.write_text("this is no directory")
-    said = cluster.cli("up", "--engine", "docker", code=4).stderr  # the node's own exit code for a disk error
-    assert "cluster_sync_2 exited" in said
-    assert "Rolling back" in said
+    stderr = cluster.cli("up", "--engine", "docker", code=4).stderr  # the node's own exit code for a disk error
+    assert "cluster_sync_2 exited" in stderr
+    assert "Rolling back" in stderr
     assert_nothing_left(cluster)
 
 
@@ -244,7 +246,7 @@ def test_a_changed_file_recreates_only_the_affected_services(make_cluster):
     node, client = (cluster.inspect(name)["Id"] for name in ("cluster_sync_1", "client_1"))
     file = cluster.directory / "compose.yml"
     file.write_text(file.read_text().replace('MESSAGES: "3"', 'MESSAGES: "4"'))
-    said = cluster.cli("up", "--no-wait").stderr
-    assert "Recreating client_1: configuration changed" in said
+    stderr = cluster.cli("up", "--no-wait").stderr
+    assert "Recreating client_1: configuration changed" in stderr
     assert cluster.inspect("cluster_sync_1")["Id"] == node
     assert cluster.inspect("client_1")["Id"] != client

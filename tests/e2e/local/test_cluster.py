@@ -1,12 +1,11 @@
 """`Cluster`, which programs and tests use: a cluster in a `with` block."""
 
 import signal
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
+from tests.cli import python
 from tests.e2e.local.cluster import processes_of
 from tests.waiting import LIMIT, until
 from votesync_cli import Cluster
@@ -62,13 +61,14 @@ def test_the_example_of_the_docs_runs(capsys):
     assert "output.txt passes " in capsys.readouterr().out
 
 
-def test_a_program_that_is_killed_leaves_no_cluster_behind(tmp_path):
+def test_a_program_that_is_killed_leaves_no_cluster_behind_whatever_modules_lie_in_its_directory(tmp_path):
+    (tmp_path / "random.py").write_text("raise SystemExit('this is not the standard library')")
     program = f"""
 import os, pathlib, signal, votesync_cli
 with votesync_cli.Cluster(nodes=1, directory=pathlib.Path({str(tmp_path)!r})) as cluster:
     cluster.send("the last words")
     os.kill(os.getpid(), signal.SIGKILL)
 """
-    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == -signal.SIGKILL
+    python("-P", "-c", program, cwd=tmp_path, code=-signal.SIGKILL)
     until(lambda: not processes_of(tmp_path), "the cluster is removed")
     assert b"the last words" in (tmp_path / "shared_data" / "output.txt").read_bytes()

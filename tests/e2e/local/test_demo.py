@@ -14,6 +14,7 @@ import pytest
 from tests.cli import python
 from tests.e2e.local.cluster import ROOT, Cluster, processes_of
 from tests.waiting import LIMIT, until
+from votesync_cli.lab.demo.process import Command
 from votesync_cli.lab.demo.scenarios import DEMOS
 
 COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
@@ -42,6 +43,12 @@ def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
     place = place_of(transcript)
     assert not place.exists()
     assert processes_of(place) == []
+
+
+def test_commands_do_not_import_modules_of_the_directory(tmp_path):
+    (tmp_path / "random.py").write_text("raise SystemExit('this is not the standard library')")
+    command = Command("votesync generate --engine local", tmp_path).finish()
+    assert command.code == 0, command.output
 
 
 def on_terminal(words):
