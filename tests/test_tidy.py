@@ -26,7 +26,7 @@ PURE = words("""
     votesync_cli/errors votesync_cli/result votesync_cli/project/* votesync_cli/engines/base votesync_cli/engines/plan
     votesync_cli/engines/readiness votesync_cli/durations
     votesync_cli/verify/* votesync_cli/chaos/fault_words votesync_cli/chaos/plan
-    votesync_cli/chaos/results votesync_cli/votes/* votesync_cli/insight/*
+    votesync_cli/chaos/results votesync_cli/votes/* votesync_cli/insight/* votesync_cli/jsonlines
     votesync_cli/lab/grade/promises votesync_cli/lab/grade/scenarios votesync_cli/lab/grade/trial votesync_cli/lab/grade/story
     votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/live/chronicle votesync_cli/live/guard
 """)
@@ -57,6 +57,7 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/votes/wording": {"msgspec"},  # the same
     "votesync_cli/insight/timeline/moments": {"msgspec"},  # the same
     "votesync_cli/verify/vote_evidence": {"msgspec"},  # a parser is pure
+    "votesync_cli/verify/history": {"msgspec"},  # the same
     "votesync_cli/verify/check": {"time"},  # to say how long it took
     "votesync_cli/verify/rules_journal": {  # the one module that reads the nodes' journals
         "os", "node_runtime.platform", "node_runtime.disk.frames", "node_runtime.disk.replay", "node_runtime.disk.storage",
