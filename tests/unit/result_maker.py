@@ -24,7 +24,7 @@ from votesync_cli.lab.grade.story import FailureStory as Story
 from votesync_cli.result import Answer, Result, Said
 from votesync_cli.runs.results import Listed, details, run_listing
 from votesync_cli.runs.store import Run
-from votesync_cli.verify.self_test import DamageTrial, SelfTest
+from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 
 ZONE = UTC
@@ -222,7 +222,7 @@ def results() -> dict[str, Result]:
             (("output.txt", 303_561), ("votes/cluster_sync_1.log", 325_000)),
             "latest",
         ),
-        "self_test": SelfTest(
+        "self_test": trial_table(
             "shared_data/output.txt",
             (
                 DamageTrial(

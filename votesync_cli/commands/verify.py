@@ -14,13 +14,13 @@ from votesync_cli.common import Common
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKS
+from votesync_cli.result import Answer
 from votesync_cli.runs.case import Overrides
 from votesync_cli.runs.locate import case_to_verify
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.mending import mended
 from votesync_cli.verify.promises import rules_help
-from votesync_cli.verify.self_test import SelfTest
 from votesync_cli.verify.verdict import Report
 
 LARGE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
@@ -50,7 +50,7 @@ def verify(
     journals: JournalsOption = None,
     self_test: SelfTestOption = False,
     run: RunOption = None,
-) -> Report | SelfTest:
+) -> Report | Answer:
     """Check that a file follows the rules. The exit code is 1 for a violation, 3 if there is nothing to check.
 
     Examples:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from typing import BinaryIO, NamedTuple
 
-from votesync_cli.verify.reader import BlockBatch, End, Malformed
-from votesync_cli.verify.verdict import Place, Status
+from votesync_cli.verify.reader import CHUNK, BlockBatch
+from votesync_cli.verify.verdict import Place
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,26 +24,18 @@ class Earlier:
         return self.time in (None, time) and self.text in (None, text)
 
 
-@dataclass(slots=True)
-class FirstViolation:
-    """The first violation; `earlier` is looked up only when the report is made."""
-
-    what: str
-    places: tuple[Place, ...]
-    earlier: Earlier | None = None
-
-
 class Findings:
-    """Counts violations and keeps the first."""
+    """Counts violations and keeps the details of the first; `earlier` is looked up only when the report is made."""
 
-    def __init__(self) -> None:
-        self.count = 0
-        self.first: FirstViolation | None = None
+    count = 0
+    what = ""
+    places: tuple[Place, ...] = ()
+    earlier: Earlier | None = None
 
     def add(self, what: str, *places: Place, earlier: Earlier | None = None, count: int = 1) -> None:
         """Add a violation (or `count` of one kind)."""
-        if self.first is None:
-            self.first = FirstViolation(what, places, earlier)
+        if not self.count:
+            self.what, self.places, self.earlier = what, places, earlier
         self.count += count
 
 
@@ -55,38 +47,21 @@ class Judged(NamedTuple):
     findings: Findings
     needs: str = ""
 
-    @property
-    def status(self) -> Status:
-        """The verdict."""
-        if self.findings.count:
-            return Status.FAIL
-        return Status.NOT_CHECKED if self.needs else Status.PASS
-
-
-class Judge(Protocol):
-    """Checks one rule, or a few that share their work: gets the file in order, then returns the results."""
-
-    def feed(self, run: BlockBatch) -> None:
-        """Check the next blocks."""
-        ...
-
-    def fault(self, fault: Malformed) -> None:
-        """Handle bytes that belong to no block."""
-        ...
-
-    def finish(self, end: End) -> Sequence[Judged]:
-        """Return the results for the whole file."""
-        ...
-
 
 def place_of(run: BlockBatch, place: int) -> Place:
     """The position of block `place` in the file."""
-    return block_place(run.line_of(place), run.nodes[place], run.body_of(place))
+    return Place(run.line_of(place), f"Container {text_of(run.nodes[place])} \nMensagem: {text_of(run.body_of(place))}")
 
 
-def block_place(line: int, node: bytes, body: bytes) -> Place:
-    """The position of a block in the file."""
-    return Place(line, f"Container {text_of(node)} \nMensagem: {text_of(body)}")
+def line_at(file: BinaryIO, offset: int, source: str = "") -> Place:
+    """The line of a file that has this byte, found by counting."""
+    line, start = 1, file.seek(0)
+    for at in range(0, offset, CHUNK):
+        piece = file.read(min(CHUNK, offset - at))
+        line += piece.count(b"\n")
+        start = at + piece.rfind(b"\n") + 1 if b"\n" in piece else start
+    file.seek(start)
+    return Place(line, text_of(file.read(2001).partition(b"\n")[0]), source)
 
 
 def text_of(data: bytes) -> str:

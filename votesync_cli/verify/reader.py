@@ -12,6 +12,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import compress
 from typing import BinaryIO
 
@@ -31,7 +32,7 @@ _NODES = frozenset(b"%d" % node for node in range(MAX_NODES))
 _GAPS = frozenset((b"", SEPARATOR))
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(eq=False)
 class BlockBatch:
     """Blocks in the order of the file, as columns of bytes.
 
@@ -55,17 +56,14 @@ class BlockBatch:
     bodies: list[bytes] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
     ends: list[tuple[int, int]] = field(default_factory=list)
-    _starts: list[int] | None = None
 
     def __len__(self) -> int:
         return len(self.nodes)
 
-    @property
+    @cached_property
     def starts(self) -> list[int]:
         """The indexes of the blocks that follow a separator; `len(run)` if a separator ends the run."""
-        if self._starts is None:
-            self._starts = list(compress(range(len(self.gaps)), self.gaps))
-        return self._starts
+        return list(compress(range(len(self.gaps)), self.gaps))
 
     def line_of(self, place: int) -> int:
         """The number of the block's first line."""
@@ -116,10 +114,9 @@ class End:
     torn_line: int = 0
 
 
-Progress = Callable[[int], None]
-
-
-def read(stream: BinaryIO, upto: int | None = None, progress: Progress | None = None) -> Iterator[BlockBatch | Malformed | End]:
+def read(
+    stream: BinaryIO, upto: int | None = None, progress: Callable[[int], None] | None = None
+) -> Iterator[BlockBatch | Malformed | End]:
     """Read a file, or its first `upto` bytes; `progress` gets the number of bytes read after each chunk.
 
     Raises: OSError.
@@ -127,10 +124,7 @@ def read(stream: BinaryIO, upto: int | None = None, progress: Progress | None = 
     scanner = _Scanner()
     rest = b""
     size = 0
-    while True:
-        data = stream.read(CHUNK if upto is None else min(CHUNK, upto - size))
-        if not data:
-            break
+    while data := stream.read(CHUNK if upto is None else min(CHUNK, upto - size)):
         size += len(data)
         chunk = rest + data if rest else data
         cut = _cut(chunk)
@@ -172,7 +166,7 @@ class _Scanner:
         self.offset = 0
         self.round_line = 0  # the first line of the open round, 0 where none is open
         self._header: tuple[int, bytes, bytes] | None = None  # line, node, whole line
-        self._run = self._new_run()
+        self._run = BlockBatch(0, 0, [], [], [], [], [], plain=False)
 
     def take(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
@@ -211,9 +205,6 @@ class _Scanner:
 
     # --- the slow path ---
 
-    def _new_run(self) -> BlockBatch:
-        return BlockBatch(0, 0, [], [], [], [], [], plain=False)
-
     def _careful(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         lines = chunk.split(b"\n")
         del lines[-1]  # chunks end with a newline
@@ -232,7 +223,7 @@ class _Scanner:
         run = self._run
         if run.nodes or run.ends:
             run.gaps.extend([b""] * (len(run.nodes) + 1 - len(run.gaps)))
-            self._run = self._new_run()
+            self._run = BlockBatch(0, 0, [], [], [], [], [], plain=False)
             yield run
 
     def _take_line(self, line: bytes) -> Iterator[Malformed]:
@@ -343,13 +334,11 @@ def _body_fault(body: bytes) -> str:
         text = body.decode()
     except UnicodeDecodeError:
         return "the body is not UTF-8"
-    half = len(text) // 2
-    control = len(body) <= MAX_MESSAGE + 256 and (text_fault(text[:half]) or text_fault(text[half:]))
-    if control:
-        return f"the body {control}"
     if len(body) > MAX_MESSAGE + 256:
         return f"the body is longer than {MAX_MESSAGE:,} bytes and its heading"
-    return ""
+    half = len(text) // 2
+    control = text_fault(text[:half]) or text_fault(text[half:])
+    return f"the body {control}" if control else ""
 
 
 def _columns(body: bytes) -> tuple[bytes, bytes, bytes]:

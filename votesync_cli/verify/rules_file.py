@@ -6,6 +6,7 @@ blocks one by one.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Container
 from decimal import Decimal
 from itertools import count, islice
@@ -14,22 +15,24 @@ from typing import Any
 
 from node_runtime.protocol.blocks import TYPED
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Earlier, Findings, FirstViolation, Judged, place_of, text_of
+from votesync_cli.verify.findings import Earlier, Findings, Judged, place_of, text_of
 from votesync_cli.verify.reader import BlockBatch, End, Malformed
 from votesync_cli.verify.verdict import Place
 
 
 class Framing:
-    """Every byte belongs to a block or to a separator; `complete` checks whether the last one is finished."""
+    """`framing`: every byte belongs to a block or to a separator. `complete`: the last round and line are finished."""
 
     def __init__(self) -> None:
         self.findings = Findings()
         self.blocks = 0
         self.rounds = 0
         self.unread = 0
+        self._last: BlockBatch | None = None
 
     def feed(self, run: BlockBatch) -> None:
-        """Count."""
+        """Count, and keep the last block."""
+        self._last = run or self._last
         self.blocks += len(run)
         self.rounds += len(run.starts)
         if not run.plain:
@@ -39,50 +42,31 @@ class Framing:
         """Count bytes that belong to no block."""
         self.findings.add(f"line {fault.line}: {fault.what}", Place(fault.line, text_of(fault.text)), count=fault.count)
 
-    def finish(self, end: End) -> tuple[Judged]:
+    def finish(self) -> Judged:
         """PASS if there was no fault."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
         if self.unread:
             detail += f"; {plural(self.unread, 'body') if self.unread == 1 else f'{self.unread:,} bodies'} of a free form"
-        return (Judged("framing", detail, self.findings),)
+        return Judged("framing", detail, self.findings)
 
-
-class Complete:
-    """The last round is closed by its separator, and the last line by its newline.
-
-    While the file `is_growing` (set before `finish`), an open end is what one has to expect.
-    """
-
-    def __init__(self) -> None:
-        self.findings = Findings()
-        self.is_growing = False
-        self._rounds = 0
-        self._run: BlockBatch | None = None
-
-    def feed(self, run: BlockBatch) -> None:
-        """Keep the last block."""
-        self._rounds += len(run.starts)
-        if len(run):
-            self._run = run
-
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
-
-    def finish(self, end: End) -> tuple[Judged]:
-        """FAIL for an unfinished round or line."""
-        if self.is_growing and (end.torn is not None or end.open_line):
-            needs = "a file that is no longer being written"
-            return (Judged("complete", "the last round is still being written", self.findings, needs),)
+    def judge_end(self, end: End, *, is_growing: bool) -> Judged:
+        """FAIL for an unfinished round or line, unless the file is growing."""
+        findings = Findings()
+        if is_growing and (end.torn is not None or end.open_line):
+            return Judged(
+                "complete", "the last round is still being written", findings, "a file that is no longer being written"
+            )
         if end.torn is not None:
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            self.findings.add(what, Place(end.torn_line, text_of(end.torn)))
-        elif end.open_line and self._run is not None:
-            last = place_of(self._run, len(self._run) - 1)
-            self.findings.add(f"the last round starts at line {end.open_line} and has no separator at its end", last)
-        if not self._rounds and not self._run:
-            return (Judged("complete", "", self.findings, "a block"),)
-        detail = "a restarted cluster may complete it" if self.findings.count else "the last round is closed"
-        return (Judged("complete", detail, self.findings),)
+            findings.add(what, Place(end.torn_line, text_of(end.torn)))
+        elif end.open_line and self._last:
+            last = place_of(self._last, len(self._last) - 1)
+            findings.add(f"the last round starts at line {end.open_line} and has no separator at its end", last)
+        if not self.blocks:
+            return Judged("complete", "", findings, "a block")
+        return Judged(
+            "complete", "a restarted cluster may complete it" if findings.count else "the last round is closed", findings
+        )
 
 
 class RoundOrder:
@@ -142,17 +126,14 @@ class RoundOrder:
             f"line {second.line} comes after line {first.line} in the same round, but has a smaller {part}", first, second
         )
 
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
-
-    def finish(self, end: End) -> tuple[Judged]:
+    def finish(self) -> Judged:
         """PASS if no two neighbours are out of order."""
         passed_over = f"{plural(self._skipped, 'block')} without a valid time" if self._skipped else ""
         if not self._compared:
-            return (Judged("order", passed_over, self.findings, "a block with a valid time"),)
+            return Judged("order", passed_over, self.findings, "a block with a valid time")
         should = "to be " if self.findings.count else ""
         detail = f"{plural(self._compared, 'block')} {should}sorted by time, node id and session within their rounds"
-        return (Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings),)
+        return Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings)
 
 
 def _key(run: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]:
@@ -177,16 +158,16 @@ class SessionOrder:
 
     A session may start at any number. One that has a text of another kind is not judged, nor are those of `votesync send`:
     people type numbers there that count nothing. Where there are histories, sessions without one are somebody's program
-    (`known` has the others), and its numbers may be anything, say temperatures. Memory: one entry a session.
+    (`with_history` has the others), and its numbers may be anything, say temperatures. Memory: one entry a session.
     """
 
-    def __init__(self, with_history: Container[bytes] | None = None) -> None:
+    def __init__(self, with_history: Container[bytes]) -> None:
         self.findings = Findings()
         self._with_history = with_history
         self._strangers = 0
         self._next: dict[bytes, int] = {}
         self._free: set[bytes] = set()
-        self._broken: dict[bytes, tuple[int, FirstViolation]] = {}
+        self._broken: dict[bytes, Findings] = defaultdict(Findings)  # in the order of their first violations
 
     @property
     def sessions(self) -> int:
@@ -232,32 +213,28 @@ class SessionOrder:
 
     def _break(self, run: BlockBatch, place: int, due: int, number: int) -> None:
         session = run.sessions[place]
-        seen, first = self._broken.get(session, (0, None))
-        if first is None:
-            here = place_of(run, place)
-            why = f"{due} is missing" if number > due else f"{number} is repeated or out of order"
-            what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
-            first = FirstViolation(what, (here,), Earlier(session, here.line))
-        self._broken[session] = (seen + 1, first)
+        if session in self._broken:
+            self._broken[session].count += 1
+            return
+        here = place_of(run, place)
+        why = f"{due} is missing" if number > due else f"{number} is repeated or out of order"
+        what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
+        self._broken[session].add(what, here, earlier=Earlier(session, here.line))
 
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
-
-    def finish(self, end: End) -> tuple[Judged]:
+    def finish(self) -> Judged:
         """FAIL for the first violation in a session that is checked."""
-        for session in [one for one in self._next if self._with_history is not None and one not in self._with_history]:
+        for session in [one for one in self._next if self._with_history and one not in self._with_history]:
             del self._next[session]
             self._broken.pop(session, None)
             self._strangers += 1
-        for _, (times, finding) in sorted(self._broken.items(), key=lambda item: item[1][1].places[0].line):
-            self.findings.first = self.findings.first or finding
-            self.findings.count += times
+        for own in self._broken.values():
+            self.findings.add(own.what, *own.places, earlier=own.earlier, count=own.count)
         free = f"{plural(len(self._free), 'session')} with non-numeric texts" if self._free else ""
         strange = f"{plural(self._strangers, 'session')} without a history" if self._strangers else ""
         free = "; ".join(filter(None, (strange, free)))
         if not self._next:
-            return (Judged("session-order", free, self.findings, needs="a session whose texts are whole numbers"),)
+            return Judged("session-order", free, self.findings, needs="a session whose texts are whole numbers")
         count = len(self._next)
         ascend = "should ascend" if self.findings.count else "ascends" if count == 1 else "ascend"
         detail = f"{plural(count, 'session')} {ascend} by one"
-        return (Judged("session-order", "; ".join(filter(None, (detail, free))), self.findings),)
+        return Judged("session-order", "; ".join(filter(None, (detail, free))), self.findings)

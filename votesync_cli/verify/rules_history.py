@@ -14,7 +14,7 @@ from typing import NamedTuple
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Earlier, Findings, Judged, names, place_of, text_of
 from votesync_cli.verify.history import NEVER, Histories, SentMessage, SessionHistory
-from votesync_cli.verify.reader import BlockBatch, End, Malformed
+from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Place
 
 SHORT = 60  # characters of a message that are quoted in a sentence
@@ -54,13 +54,11 @@ class HistoryJudge:
         self._histories = histories
         self._sessions = {name: _Session(history) for name, history in histories.sessions.items()}
         self._is_one_clock = len(histories.boots) <= 1
+        self._clock = next(iter(histories.boots), "")
         self._latest: dict[str, _Latest] = {}
         self._loss, self._double, self._invented, self._late = (Findings() for _ in range(4))
         self._matched = 0
         self._strange: Counter[bytes] = Counter()
-
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
 
     def feed(self, run: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
@@ -72,7 +70,7 @@ class HistoryJudge:
 
     def _feed_fast(self, run: BlockBatch) -> bool:
         counts = Counter(run.sessions)
-        rows = {}
+        rows, nodes = {}, {}
         for name, count in counts.items():
             session = self._sessions.get(name)
             if session is None or not self._is_free(session, count):
@@ -81,20 +79,18 @@ class HistoryJudge:
             end = start + count
             columns = (history.times[start:end], history.invoked[start:end], history.acked[start:end])
             rows[name] = zip(history.texts(start, end), *columns, strict=True)
-        if any(
-            self._sessions[name].history.nodes[self._sessions[name].expected] != int(node)
-            for name, node in set(zip(run.sessions, run.nodes, strict=True))
-        ):
+            nodes[name] = history.nodes[start]
+        if any(nodes[name] != int(node) for name, node in set(zip(run.sessions, run.nodes, strict=True))):
             return False
         texts, times, invoked, acked = zip(*map(next, map(rows.__getitem__, run.sessions)), strict=True)
         if list(texts) != run.texts or list(times) != list(map(int, run.times)) or _has_leading_zero(run.times):
             return False
-        latest = self._latest.get(self._clock())
+        latest = self._latest.get(self._clock)
         newest = list(accumulate(invoked, max, initial=latest.invoked if latest else 0))
         if not all(map(le, newest, acked)):
             return False
         if latest is None or newest[-1] > latest.invoked:
-            self._latest[self._clock()] = _Latest(newest[-1], run, invoked.index(newest[-1]))
+            self._latest[self._clock] = _Latest(newest[-1], run, invoked.index(newest[-1]))
         self._matched += len(run)
         for name, count in counts.items():
             session = self._sessions[name]
@@ -112,9 +108,6 @@ class HistoryJudge:
             return False
         odd = (history.failed, history.holes, history.versions.keys())
         return all(not some or some.isdisjoint(range(start, end)) for some in odd)
-
-    def _clock(self) -> str:
-        return next(iter(self._histories.boots), "")
 
     # --- block by block ---
 
@@ -190,7 +183,7 @@ class HistoryJudge:
         self._invented.add(what, here, *self._sent_place(session, min(session.expected, len(history) - 1)))
 
     def _sent_place(self, session: _Session, index: int) -> tuple[Place, ...]:
-        if self._invented.first is not None or index < 0:
+        if self._invented.count or index < 0:
             return ()
         history = session.history
         return self._histories.lines_about(history.name, history.first + index, history.sent(index))[:1]
@@ -212,7 +205,7 @@ class HistoryJudge:
 
     # --- the results ---
 
-    def finish(self, end: End) -> tuple[Judged, ...]:
+    def finish(self) -> tuple[Judged, ...]:
         """Find acknowledged messages that are missing, and return the results."""
         acked = sum(self._count_acked(session) for session in self._sessions.values())
         sessions = plural(len(self._sessions), "session")
@@ -265,7 +258,7 @@ class HistoryJudge:
         self, history: SessionHistory, index: int, sent: SentMessage, here: Place | None = None, held: SentMessage | None = None
     ) -> None:
         """What was acknowledged is lost; `held` at `here` is what the file has under its number."""
-        if self._loss.first is not None:
+        if self._loss.count:
             self._loss.add("")
             return
         seq = history.first + index

@@ -13,6 +13,7 @@ from array import array
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from node_runtime import platform
 from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
@@ -24,8 +25,7 @@ from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import rendered
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Findings, Judged, names, text_of
-from votesync_cli.verify.reader import BlockBatch, End, Malformed
+from votesync_cli.verify.findings import Findings, Judged, line_at, names, text_of
 from votesync_cli.verify.verdict import Place
 
 JOURNAL_DIR = "journal"
@@ -100,7 +100,7 @@ class NodeJournal:
         """The next round. The file may end inside it."""
         data = rendered(round_)
         actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
-        fits = data.startswith(actual) if len(actual) < len(data) else data == actual
+        fits = data.startswith(actual)
         if not fits and not self._unlike:
             same = next((place for place, (a, b) in enumerate(zip(data, actual, strict=False)) if a != b), len(actual))
             line = data[data.rfind(b"\n", 0, same) + 1 :].split(b"\n", 1)[0]
@@ -159,32 +159,25 @@ class JournalJudge:
     If the file is a copy, `owners` are its nodes: only they know how much of it is fsynced.
     """
 
-    def __init__(self, file: Path, directories: Sequence[Path], owners: Sequence[int] = ()) -> None:
-        self._path = file
+    def __init__(self, file: BinaryIO, directories: Sequence[Path], owners: Sequence[int] = ()) -> None:
+        self._file = file
         self._directories = directories
         self._owners = owners
         self._findings = Findings()
 
-    def feed(self, run: BlockBatch) -> None:
-        """Ignored: the file is read again, along with the journals."""
-
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
-
-    def finish(self, end: End) -> tuple[Judged]:
-        """Read and compare the journals."""
+    def judge(self, checked: int) -> Judged:
+        """Read the journals, and compare them with the first `checked` bytes of the file."""
         unread: list[str] = []
-        with self._path.open("rb", buffering=0) as stream:
-            journals = self._read(stream.fileno(), unread)
-            size = os.fstat(stream.fileno()).st_size
+        journals = self._read(self._file.fileno(), unread)
+        size = os.fstat(self._file.fileno()).st_size
         if not journals:
-            return (Judged("agreement", "", self._findings, f"readable journals ({names(unread, 1)})"),)
+            return Judged("agreement", "", self._findings, f"readable journals ({names(unread, 1)})")
         top = max(journals, key=lambda journal: journal.decided)
         self._compare_nodes(journals, top)
         self._compare_checkpoints(journals)
         if top.base is not None:
-            self._compare_hashes(top.node, top.base, end.size)
-        self._compare_file(journals, top, end.size, complete=not unread)
+            self._compare_hashes(top.node, top.base, checked)
+        self._compare_file(journals, top, checked, complete=not unread)
         own = [journal for journal in journals if not self._owners or journal.node in self._owners]
         synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
         if synced is not None and size < synced.end(synced.synced):
@@ -193,10 +186,10 @@ class JournalJudge:
         detail = f"{plural(len(journals), 'journal')}, decided up to round {top.decided:,} (byte {top.end(top.decided):,})"
         if top.base is not None:
             detail += f"; up to round {top.first:,} by the hashes of a checkpoint"
-        if size == end.size < top.end(top.decided):
-            detail += f"; the file has the first {end.size:,} bytes"
+        if size == checked < top.end(top.decided):
+            detail += f"; the file has the first {checked:,} bytes"
         needs = f"the journals of all nodes ({names(unread, 1)})" if unread else ""
-        return (Judged("agreement", detail, self._findings, needs),)
+        return Judged("agreement", detail, self._findings, needs)
 
     def _read(self, file: int, unread: list[str]) -> list[NodeJournal]:
         journals: list[NodeJournal] = []
@@ -233,17 +226,15 @@ class JournalJudge:
                     )
 
     def _compare_hashes(self, node: int, base: Checkpoint, size: int) -> None:
-        with self._path.open("rb") as stream:
-            for stretch in base.stretches():
-                content = hashlib.sha256()
-                for offset in range(stretch.start, stretch.end, _CHUNK):
-                    content.update(stream.read(min(_CHUNK, stretch.end - offset)))
-                if stretch.end <= size and content.digest() != stretch.sha256:
-                    what = (
-                        f"bytes {stretch.start:,} to {stretch.end:,} do not match their hash in the checkpoint of node {node}"
-                    )
-                    self._findings.add(f"{what}; compare them with another copy", self._line_at(stretch.start))
-                    return
+        self._file.seek(0)
+        for stretch in base.stretches():
+            content = hashlib.sha256()
+            for offset in range(stretch.start, stretch.end, _CHUNK):
+                content.update(self._file.read(min(_CHUNK, stretch.end - offset)))
+            if stretch.end <= size and content.digest() != stretch.sha256:
+                what = f"bytes {stretch.start:,} to {stretch.end:,} do not match their hash in the checkpoint of node {node}"
+                self._findings.add(f"{what}; compare them with another copy", line_at(self._file, stretch.start))
+                return
 
     def _compare_file(self, journals: Sequence[NodeJournal], top: NodeJournal, size: int, *, complete: bool) -> None:
         for journal in [*[journal for journal in journals if journal.first < top.first], top]:
@@ -261,7 +252,7 @@ class JournalJudge:
         if size > longest.end(index):
             offset = longest.end(index)
             what = f"the file has {size:,} bytes, but the last round in any journal ends at byte {offset:,}"
-            self._findings.add(what, self._line_at(offset))
+            self._findings.add(what, line_at(self._file, offset))
 
     def _has_majority(self, journals: Sequence[NodeJournal], voters: frozenset[int], index: int) -> bool:
         """Whether a majority of the members holds the round; a node whose journal is empty may not be a first member."""
@@ -271,21 +262,9 @@ class JournalJudge:
 
     def _differs(self, journal: NodeJournal, index: int) -> None:
         offset, expected = journal.unlike(index)
-        place = self._line_at(offset)
+        place = line_at(self._file, offset)
         what = f"line {place.line} is not what was decided: round {index} in the journal of node {journal.node} differs"
         self._findings.add(what, place, Place(place.line, text_of(expected), f"journal of node {journal.node}"))
-
-    def _line_at(self, offset: int) -> Place:
-        """The line that holds the byte at `offset`, found by counting."""
-        line, start, at = 1, 0, 0
-        with self._path.open("rb") as stream:
-            while at < offset and (data := stream.read(min(_CHUNK, offset - at))):
-                line += data.count(b"\n")
-                newline = data.rfind(b"\n")
-                start = at + newline + 1 if newline >= 0 else start
-                at += len(data)
-            stream.seek(start)
-            return Place(line, text_of(stream.read(512).split(b"\n", 1)[0]))
 
 
 def _holders(journals: Sequence[NodeJournal], index: int) -> int:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names
-from votesync_cli.verify.reader import BlockBatch, End, Malformed
+from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Place
 from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, Voters, nodes_of
 from votesync_cli.verify.writers import judge_writers
@@ -36,57 +36,51 @@ class VotesJudge:
         self._findings = Findings()
         self._proven = 0
         self._counts: set[int] = set()  # how many members voted on rounds of the file
-        self._unproven: list[int] = []  # lines
-        self._without = 0
+        self._unproven = array("Q")  # lines
 
     def feed(self, run: BlockBatch) -> None:
         """Check each round that ends here."""
         for line, end in run.round_ends():
             self._lines.append(self._line)
             self._starts.append(self._offset)
-            self._judge(self._line, line, self._offset, end)
+            if fault := self._judge(self._line, self._offset, end):
+                lines = f"lines {self._line} to {line}"
+                self._findings.add(f"the round of {lines} {fault}", Place(self._line, f"({lines})"))
             self._line, self._offset = line + 1, end
 
-    def fault(self, fault: Malformed) -> None:
-        """Left to `framing`."""
-
-    def _judge(self, first: int, last: int, start: int, end: int) -> None:
+    def _judge(self, first: int, start: int, end: int) -> str:
+        """Count the round of these bytes, from line `first` on, as proven or unproven; or return what is wrong with it."""
         book = self._book
         there = book.at_offset.get(start, [])
         fitting = [ballot for ballot in there if ballot.size == end - start]
-        where = f"the round of lines {first} to {last}"
         if not fitting:
             unseen = book.unproposed(self._round) if not there else None
             if unseen is not None:
                 self._round = unseen
                 self._proven += 1
             elif book.may_have_proposed(start):
-                self._unknown(first)
+                self._unproven.append(first)
             elif there:
-                what = f"{where} has {end - start:,} bytes, but the one voted on at this offset has {there[-1].size:,}"
-                self._findings.add(what, self._place(first, last))
+                return f"has {end - start:,} bytes, but the one voted on at this offset has {there[-1].size:,}"
             else:
-                what = f"{where} starts at byte {start:,}, but no round was voted on at this offset"
-                self._findings.add(what, self._place(first, last))
-            return
+                return f"starts at byte {start:,}, but no round was voted on at this offset"
+            return ""
         ballot = next((each for each in fitting if each.digest in book.decided.get(each.round, ())), fitting[-1])
         self._round = ballot.round
         if len(book.decided.get(ballot.round, ())) > 1:
-            what = f"{where} is round {ballot.round}, which was decided with two different contents"
-            self._findings.add(what, self._place(first, last))
-            return
+            return f"is round {ballot.round}, which was decided with two different contents"
         voters, before = book.voters_at(ballot.round)
         self._counts.add(voters.size)
         yes, maybe = self._votes(ballot, voters)
         if yes.bit_count() >= voters.majority:
             self._proven += 1
         elif (yes | maybe).bit_count() >= voters.majority or yes.bit_count() >= before.majority:
-            self._unknown(first)
+            self._unproven.append(first)
         else:
             supporters = names([str(node) for node in nodes_of(yes)], 9)
             votes = f"{yes.bit_count()} of {voters.size} votes (nodes: {supporters or 'none'})"
-            what = f"{where} is round {ballot.round}, which got only {votes}"
-            self._findings.add(what, self._place(first, last))
+            return f"is round {ballot.round}, which got only {votes}"
+        return ""
 
     def _votes(self, ballot: LoggedBallot, voters: Voters) -> tuple[int, int]:
         """(members that voted for it, members that may have done so), as bits."""
@@ -105,27 +99,16 @@ class VotesJudge:
                 maybe |= 1 << node
         return yes & voters.nodes, maybe & voters.nodes
 
-    def _unknown(self, line: int) -> None:
-        self._without += 1
-        if len(self._unproven) < 4:
-            self._unproven.append(line)
-
-    def _place(self, first: int, last: int) -> Place:
-        return Place(first, f"(lines {first} to {last})")
-
     def votes_for(self, line: int) -> Sequence[Mapping[str, Any]]:
         """What the logs say about the round that holds `line`."""
         place = bisect_right(self._lines, line) - 1
         if not self._book.size:
             return []
-        return list(self._rounds_at(self._starts[place] if line < self._line else self._offset))
+        ballots = self._book.at_offset.get(self._starts[place] if line < self._line else self._offset, ())
+        return [event for index in dict.fromkeys(ballot.round for ballot in ballots) for event in self._book.about(index)]
 
-    def _rounds_at(self, offset: int) -> Iterator[Mapping[str, Any]]:
-        for index in dict.fromkeys(ballot.round for ballot in self._book.at_offset.get(offset, ())):
-            yield from self._book.about(index)
-
-    def finish(self, end: End) -> tuple[Judged, ...]:
-        """The results."""
+    def finish(self, size: int) -> tuple[Judged, ...]:
+        """The results for a file of this size."""
         book = self._book
         if not book.size:
             needs = "logs with the nodes' `start` events"
@@ -135,11 +118,11 @@ class VotesJudge:
         votes = votes if fewest == most else f"the votes of a majority of {fewest} to {most} nodes"
         detail = f"{plural(self._proven, 'round')} with {votes}"
         needs = ""
-        if self._without:
+        if self._unproven:
             lines = names([str(line) for line in self._unproven])
-            detail += f"; {plural(self._without, 'round')} not proven"
-            where = f"the rounds at lines {lines}" if self._without > 1 else f"the round at line {lines}"
+            detail += f"; {plural(len(self._unproven), 'round')} not proven"
+            where = f"the rounds at lines {lines}" if len(self._unproven) > 1 else f"the round at line {lines}"
             needs = f"the complete logs of all nodes (for {where})"
         elif not self._proven:
             needs = "a round"
-        return (Judged("majority", detail, self._findings, needs), judge_writers(book, end.size))
+        return (Judged("majority", detail, self._findings, needs), judge_writers(book, size))

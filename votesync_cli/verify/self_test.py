@@ -8,13 +8,14 @@ from __future__ import annotations
 import json
 import re
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.result import Part, Table
+from votesync_cli.jsonlines import pick
+from votesync_cli.result import Answer, Table
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import event_on, read_histories
 from votesync_cli.verify.verdict import Report, Status
@@ -167,7 +168,7 @@ class DamageTrial:
     line: int = 0
 
     @property
-    def is_missed(self) -> bool:
+    def missed(self) -> bool:
         """Whether it should have been detected and was not."""
         return bool(self.possible) and not set(self.caught) & set(self.possible)
 
@@ -178,42 +179,17 @@ class DamageTrial:
         return self.damage, "MISSED" if self.possible else "needs more evidence", "-", "-"
 
 
-@dataclass(frozen=True, slots=True)
-class SelfTest:
-    """All trials."""
-
-    file: str
-    trials: tuple[DamageTrial, ...]
-
-    @property
-    def exit_code(self) -> int:
-        """1 if a damage was missed, 3 if there was none to try."""
-        if not self.trials:
-            return 3
-        return 1 if any(trial.is_missed for trial in self.trials) else 0
-
-    @property
-    def page(self) -> tuple[Part, ...]:
-        """The table and a sentence."""
-        if not self.trials:
-            return (f"{self.file} has no blocks of two sessions, so there is nothing to damage.",)
-        caught = sum(bool(trial.caught) for trial in self.trials)
-        rows = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in self.trials), frozenset({"line"}))
-        return (rows, "", f"{caught} of {len(self.trials)} kinds of damage detected.")
-
-    def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object a damage."""
-        for trial in self.trials:
-            yield {
-                "damage": trial.damage,
-                "caught": list(trial.caught),
-                "possible": list(trial.possible),
-                "missed": trial.is_missed,
-                "line": trial.line,
-            }
+def trial_table(file: str, trials: Sequence[DamageTrial]) -> Answer:
+    """A row for each trial. The exit code is 1 if a damage was missed, 3 if there was none to try."""
+    if not trials:
+        return Answer([f"{file} has no blocks of two sessions, so there is nothing to damage."], [], 3)
+    table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in trials), frozenset({"line"}))
+    sentence = f"{sum(bool(trial.caught) for trial in trials)} of {len(trials)} kinds of damage detected."
+    rows = [pick(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]
+    return Answer((table, "", sentence), rows, int(any(trial.missed for trial in trials)))
 
 
-def self_test(path: Path, evidence: Evidence, size: int | None = None) -> SelfTest | Report:
+def self_test(path: Path, evidence: Evidence, size: int | None = None) -> Answer | Report:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     Of a file larger than `MOST` its beginning is used, without evidence, which speaks of the whole. Raises: OSError.
@@ -236,37 +212,31 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None) -> SelfTe
         copies, evidence = evidence.copies, replace(evidence, copies={})
         pairs = [pair for pair in _PAIR.finditer(data) if pair[4] < pair[8] and pair[3] != pair[7]]
         pairs = [pair for pair in pairs if _in_one_round(pair)] or pairs
-        pair = pairs[len(pairs) // 2] if pairs else None
-        trials = [trial for damage in DAMAGES if pair for trial in _try(damage, data, pair, copy, evidence, able)]
-        if evidence.histories is not None and pair is not None:
+        trials = []
+        if pairs:
+            pair = pairs[len(pairs) // 2]
+            for damage in DAMAGES:
+                if (damaged := damage.make(data, pair)) is not None:
+                    copy.write_bytes(damaged)
+                    trials.append(_trial(damage.name, damage.breaks, check(copy, evidence), able))
             copy.write_bytes(data)
             trials += _try_histories(evidence, pair, copy, able)
         if len(copies) > 1:
             trials.append(_try_copies(copies, data, copy, able))
-    return SelfTest(str(path), tuple(trials))
-
-
-def _try(
-    damage: Damage, data: bytes, pair: re.Match[bytes], copy: Path, evidence: Evidence, able: frozenset[str]
-) -> Iterator[DamageTrial]:
-    damaged = damage.make(data, pair)
-    if damaged is None:
-        return
-    copy.write_bytes(damaged)
-    yield _trial(damage.name, damage.breaks, check(copy, evidence), able)
+    return trial_table(str(path), trials)
 
 
 def _try_histories(evidence: Evidence, pair: re.Match[bytes], copy: Path, able: frozenset[str]) -> Iterator[DamageTrial]:
     """Damage the history of the session that the pair's second block is of."""
-    assert evidence.histories is not None
+    files = evidence.histories.files if evidence.histories else []
     session, time = pair[7].decode(), int(pair[8])
-    for name in evidence.histories.files:
+    for name in files:
         lines = Path(name).read_bytes().splitlines(keepends=True)
         maybe = ((place, event_on(line)) for place, line in enumerate(lines) if pair[8] in line)
         at = next((place for place, event in maybe if (event.get("session"), event.get("time")) == (session, time)), None)
         if at is None:
             continue
-        others = [Path(other) for other in evidence.histories.files if other != name]
+        others = [Path(other) for other in files if other != name]
         for damage in HISTORY_DAMAGES:
             damaged = damage.make(lines, at)
             if damaged is not None:

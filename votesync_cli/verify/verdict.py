@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
+from votesync_cli.jsonlines import pick
 from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.verify.promises import promise_of
 
@@ -79,14 +80,8 @@ class Verdict:
 
     def to_json(self) -> dict[str, Any]:
         """For `--json`; empty parts are left out."""
-        line: dict[str, Any] = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
-        if self.needs:
-            line["needs"] = self.needs
-        if self.violations:
-            line["violations"] = self.violations
-        if self.counterexample is not None:
-            line["counterexample"] = self.counterexample.to_json()
-        return line
+        more = pick(self, "needs", "violations") | {"counterexample": self.counterexample and self.counterexample.to_json()}
+        return {"rule": self.rule, "status": str(self.status), "detail": self.detail} | {k: v for k, v in more.items() if v}
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,11 +159,7 @@ class Report:
             yield verdict.to_json()
         yield {
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
-            "file": self.file,
-            "size": self.size,
-            "blocks": self.blocks,
-            "rounds": self.rounds,
-            "sessions": self.sessions,
+            **pick(self, "file", "size", "blocks", "rounds", "sessions"),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],

@@ -10,7 +10,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, pairwise
 from math import inf
@@ -100,14 +100,6 @@ class ProcessLife:
 
 
 @dataclass(slots=True)
-class Misdeed:
-    """A violation visible in a single log; `events` are the lines."""
-
-    what: str
-    events: tuple[Event, ...]
-
-
-@dataclass(slots=True)
 class NodeLog:
     """One node's log, in its order. `is_successor`: its first journal was not the first in this seat, or the seat is new."""
 
@@ -138,7 +130,7 @@ class VoteBook:
         self._proposals_begin: float | None = None  # the offset before which ballots may be missing
         self.position = 0  # bytes of the file that leaders reported as written
         self._written_by = array("q")  # `Stretch`es, one behind the other
-        self.misdeeds: list[Misdeed] = []
+        self.misdeeds: list[tuple[str, Sequence[Event]]] = []  # violations that a single log shows, with their lines
         self.events = 0
 
     # --- who may vote ---
@@ -245,7 +237,7 @@ class VoteBook:
                 self.events -= 1
 
     def _accuse(self, what: str, *events: Event) -> None:
-        self.misdeeds.append(Misdeed(what, events))
+        self.misdeeds.append((what, events))
 
     def _start(self, event: Event) -> None:
         node, held = event["node"], event.get("last")
@@ -280,15 +272,8 @@ class VoteBook:
         log.lives[-1].clean = True
 
     def _ballot(self, log: NodeLog, event: Event) -> None:
-        ballot = LoggedBallot(
-            int(event["round"]),
-            str(event["digest"]),
-            int(event["term"]),
-            int(event["node"]),
-            int(event["offset"]),
-            int(event["size"]),
-            int(event["count"]),
-        )
+        numbers = (int(event[name]) for name in ("term", "node", "offset", "size", "count"))
+        ballot = LoggedBallot(int(event["round"]), str(event["digest"]), *numbers)
         self._lead(ballot.term, event)
         self.ballots.setdefault(ballot.round, []).append(ballot)
         self.at_offset.setdefault(ballot.offset, []).append(ballot)
@@ -305,13 +290,12 @@ class VoteBook:
         self._yes(last, str(event["digest"]), node)
         for index in range(first, last):
             self.ranged.setdefault(index, []).append(Ranged(node, int(event["term"])))
-        log.lives[-1].reach = max(log.lives[-1].reach, last)
+        self._reach(log, last)
 
     def _decided(self, log: NodeLog, event: Event) -> None:
         index, digest = int(event["round"]), str(event["digest"])
         self.decided.setdefault(index, set()).add(digest)
-        votes = event["votes"]
-        for node in votes:
+        for node in event["votes"]:
             self._yes(index, digest, int(node))
         self._reach(log, index)
 
@@ -437,7 +421,7 @@ class Repeats:
         if node not in self._now:
             return False
         life, before = self._now[node]
-        after = before + (event["count"] if event["event"] == "thinned" else 1)
+        after = before + (event["count"] if event["event"] == "thinned" and isinstance(event.get("count"), int) else 1)
         self._now[node] = life, after
         if after <= self._read.get(life, 0):
             return True

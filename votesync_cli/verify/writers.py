@@ -34,8 +34,8 @@ def judge_writers(book: VoteBook, size: int) -> Judged:
     may be missing.
     """
     findings = Findings()
-    for misdeed in book.misdeeds:
-        findings.add(misdeed.what, *(Place(0, json.dumps(event), _LOG) for event in misdeed.events))
+    for what, events in book.misdeeds:
+        findings.add(what, *(Place(0, json.dumps(event), _LOG) for event in events))
     writers: dict[tuple[int, int, int, int], int] = {}
     unknown = 0
     for stretch in book.stretches():

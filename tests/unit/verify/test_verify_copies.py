@@ -8,7 +8,7 @@ import pytest
 from verify_maker import file_of
 
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.self_test import SelfTest, self_test
+from votesync_cli.verify.self_test import self_test
 from votesync_cli.verify.verdict import Status, Verdict
 
 ROUNDS = [[(0, "a", 1, "1"), (1, "b", 2, "1")], [(0, "a", 3, "2")]]
@@ -62,6 +62,4 @@ def test_the_self_test_damages_a_copy(tmp_path: Path) -> None:
     path = tmp_path / "output.txt"
     path.write_bytes(file_of(ROUNDS))
     result = self_test(path, Evidence(copies={0: path, 1: path, 2: path}))
-    assert isinstance(result, SelfTest)
-    trial = next(trial for trial in result.trials if trial.damage == "a copy has a different byte")
-    assert trial.caught == ("copies",)
+    assert (result.rows[-1]["damage"], result.rows[-1]["caught"]) == ("a copy has a different byte", ("copies",))

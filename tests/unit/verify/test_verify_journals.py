@@ -14,9 +14,10 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
+from votesync_cli.result import Answer
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.rules_journal import journal_dirs
-from votesync_cli.verify.self_test import SelfTest, self_test
+from votesync_cli.verify.self_test import self_test
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 TAG = b"verifier"
@@ -103,7 +104,7 @@ def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahea
     path = tmp_path / "output.txt"
     path.write_bytes(file_of(ROUNDS))
     evidence = Evidence(journals=journal_dirs(tmp_path))
-    assert isinstance(self_test(path, evidence, rounds[5].end), SelfTest)
+    assert isinstance(self_test(path, evidence, rounds[5].end), Answer)
     path.write_bytes(file_of(ROUNDS)[:-1])
     assert isinstance(self_test(path, evidence), Report)
 

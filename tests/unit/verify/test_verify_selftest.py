@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import dataclasses
 from pathlib import Path
 
 from verify_maker import closed, file_of, good_rounds, write_histories
 from votes_maker import NODES, book_of, logs_of
 
+from votesync_cli.result import Answer
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, SelfTest, self_test
+from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, self_test, trial_table
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.page import text as text_of
 
 ROUNDS = good_rounds(20, sessions=NODES)
 
 
-def tried(directory: Path, data: bytes, evidence: Evidence) -> SelfTest:
+def tried(directory: Path, data: bytes, evidence: Evidence) -> Answer:
     path = directory / "output.txt"
     path.write_bytes(data)
     result = self_test(path, evidence)
-    assert isinstance(result, SelfTest)
+    assert isinstance(result, Answer)
     assert path.read_bytes() == data
     return result
 
@@ -30,15 +30,18 @@ def tried(directory: Path, data: bytes, evidence: Evidence) -> SelfTest:
 def test_with_all_evidence_every_damage_is_caught(tmp_path: Path) -> None:
     evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=book_of(logs_of(ROUNDS)))
     result = tried(tmp_path, file_of(ROUNDS), evidence)
-    assert [trial.damage for trial in result.trials] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
-    assert not [trial for trial in result.trials if not trial.caught or trial.is_missed]
+    assert [trial["damage"] for trial in result.rows] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
+    assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
     assert result.exit_code == 0
     assert "21 of 21 kinds of damage detected" in text_of(result.page)
 
 
 def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path: Path) -> None:
     result = tried(tmp_path, file_of(ROUNDS), Evidence())
-    assert [trial.damage for trial in result.trials if not trial.caught] == ["a node id is altered", "a round is split in two"]
+    assert [trial["damage"] for trial in result.rows if not trial["caught"]] == [
+        "a node id is altered",
+        "a round is split in two",
+    ]
     assert result.exit_code == 0
 
 
@@ -58,16 +61,13 @@ def test_rounds_of_one_block_are_enough(tmp_path: Path) -> None:
     rounds = [[row] for rows in ROUNDS for row in rows]
     evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=book_of(logs_of(rounds)))
     result = tried(tmp_path, file_of(rounds), evidence)
-    assert len(result.trials) == len(DAMAGES) + len(HISTORY_DAMAGES) - 4, "four of them need two blocks in a round"
-    assert not [trial for trial in result.trials if not trial.caught or trial.is_missed]
+    assert len(result.rows) == len(DAMAGES) + len(HISTORY_DAMAGES) - 4, "four of them need two blocks in a round"
+    assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
 
 
-def test_undetected_damage_fails_the_self_test(tmp_path: Path) -> None:
-    trial = tried(tmp_path, file_of(ROUNDS), Evidence()).trials[0]
-    missed = dataclasses.replace(trial, caught=("framing",))
-    result = SelfTest("output.txt", (missed,))
-    assert result.exit_code == 1
-    assert next(result.to_json())["missed"] is True
+def test_undetected_damage_fails_the_self_test() -> None:
+    result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
+    assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
 
 
 def test_each_damage_differs_from_the_file(tmp_path: Path) -> None:

@@ -135,6 +135,7 @@ def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once() -> None
     book = load_votes(map(encode, [*log[:30], log[0], thinned, *log[21:]]))
     assert book.misdeeds == []
     assert book.events == len(log)
+    assert load_votes(map(encode, [log[0], thinned | {"count": None}])).events == 2, "a bad count does no harm"
 
 
 def test_votes_for_another_digest_do_not_count(tmp_path: Path) -> None:
@@ -191,6 +192,7 @@ def test_rounds_older_than_the_logs_are_not_checked(tmp_path: Path) -> None:
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is Status.NOT_CHECKED
     assert "5 rounds not proven" in verdict.detail
+    assert "lines 1, 12, 23 and 2 more" in verdict.needs
 
 
 def test_logs_without_start_prove_nothing(tmp_path: Path) -> None:
