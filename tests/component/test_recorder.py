@@ -28,7 +28,7 @@ from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import gather, recorder, store
 from votesync_cli.runs.case import Case
 from votesync_cli.runs.gather import Budget
@@ -107,7 +107,7 @@ def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) ->
     assert (settings["asked"], settings["engine"]) == ({"nodes": 2}, "memory")
     assert (run.path.parent / "latest").resolve() == run.path.resolve()
     assert store.read(run.path) == run
-    assert recorder.current(lab) is None
+    assert store.current(lab) is None
     (lab.shared_dir / "output.txt").write_text("something else")
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
@@ -158,7 +158,7 @@ def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: En
 def test_a_cluster_without_a_run_gets_one(lab: ComposeProject, engine: Engine) -> None:
     run = recorder.keep(engine, lab)
     assert run.state == "open"
-    assert recorder.current(lab) == run
+    assert store.current(lab) == run
     again = recorder.keep(engine, lab, end=True)
     assert again.path == run.path
     assert again.state == "kept"
@@ -260,7 +260,7 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engin
         engine.remove(lab, name)
     with pytest.raises(KeyboardInterrupt), recorder.open_after(engine, lab, {}, begun):
         engine.prepare(lab)
-    following = recorder.current(lab)
+    following = store.current(lab)
     assert (following is not None) == is_left
     assert following is None or [run.name for run in store.before(following)] == [first.name]
 

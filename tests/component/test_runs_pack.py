@@ -18,8 +18,9 @@ from node_runtime.protocol.blocks import render_round
 from tests.unit.run_maker import story
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
-from votesync_cli.runs.gather import Budget, Counter, copy, copy_journal
-from votesync_cli.runs.pack import archive_name, forget_unpacked, pack_run, unpacked
+from votesync_cli.runs.gather import Budget, copy, copy_journal
+from votesync_cli.runs.pack import archive_name, pack_run, unpacked
+from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 
@@ -45,7 +46,7 @@ def few(size: int) -> Budget:
 
 
 def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path: Path) -> None:
-    class Growing(Counter):
+    class Growing:
         def feed(self, piece: bytes) -> None:
             with (tmp_path / "from").open("ab") as stream:
                 stream.write(b"more")
@@ -97,10 +98,10 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 
     blocks = [native_block(node, str(node), 5, f"Container {'#' * 56}") for node in range(3)]
     data = render_round(blocks) + render_round(blocks[:1]) + blocks[0]
-    count = Counter()
+    count = Tally([BLOCK_START, ROUND_END])
     for place in range(0, len(data), step):
         count.feed(data[place : place + step])
-    assert (count.blocks, count.rounds) == (5, 2)
+    assert count.counts == {BLOCK_START: 5, ROUND_END: 2}
 
 
 # --- packing ---
@@ -131,8 +132,6 @@ def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> Non
     found = store.read(out)
     assert found is not None
     assert found.to_json() == run.to_json()
-    forget_unpacked(tmp_path / "run.tar.gz")
-    assert not out.exists()
 
 
 def test_an_archive_is_overwritten_only_with_force(run: store.Run, tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from votesync_cli.errors import UsageError
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.prune import PruneCandidate, age_of, choose, remove
 from votesync_cli.runs.results import Listed, run_listing, size_text
@@ -75,10 +76,11 @@ def test_the_state_of_a_run(tmp_path: Path, more: dict[str, Any], state: str) ->
 
 
 def test_a_project_sees_only_its_own_open_runs(tmp_path: Path) -> None:
-    made(tmp_path, NOON, project="other", ended=None)
-    made(tmp_path, NOON)
-    mine = made(tmp_path, NOON, ended=None)
-    assert store.open_runs(tmp_path, "lab") == [mine]
+    project = ComposeProject("lab", tmp_path, tmp_path / "compose.yml", ())
+    mine = made(project.state_dir / store.RUNS, NOON, ended=None)
+    made(mine.path.parent, NOON, project="other", ended=None)
+    made(mine.path.parent, NOON)
+    assert store.current(project) == mine
 
 
 def test_latest_is_a_relative_link_and_optional(tmp_path: Path) -> None:

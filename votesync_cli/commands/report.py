@@ -15,26 +15,19 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.report.clients import Clients, OrderReader, clients
 from votesync_cli.insight.report.markdown import report_markdown
-from votesync_cli.insight.report.model import Material, build_report
-from votesync_cli.insight.report.moments import canvas
+from votesync_cli.insight.report.model import Material, RunReport, build_report
 from votesync_cli.insight.report.page import report_html
 from votesync_cli.insight.report.plots import report_plots
 from votesync_cli.insight.report.tables import headline
-from votesync_cli.insight.timeline.verdict import mark
+from votesync_cli.insight.timeline.verdict import locate_violations
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.result import Answer
 from votesync_cli.runs import store
-from votesync_cli.runs.case import PATIENCE, Case, Overrides
-from votesync_cli.runs.locate import case_to_show
+from votesync_cli.runs.case import PATIENCE, Case, Overrides, open_case
+from votesync_cli.runs.locate import subject_to_show
 from votesync_cli.verify.check import check
 from votesync_cli.votes.recording import Recording
-
-MISSING = {  # notes for the sections that lack evidence
-    "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
-    "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
-    "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
-}
 
 HtmlOption = Annotated[
     Path | None,
@@ -59,8 +52,10 @@ def report(
       votesync report
       votesync report --run latest    the last recorded run
     """
-    with case_to_show(common, run, Overrides(history, votes), PATIENCE) as case:
-        model = build_report(_material(case))
+    overrides = Overrides(history, votes)
+    subject = subject_to_show(common, run, overrides)
+    with open_case(common, subject, overrides, patience=PATIENCE) as case:
+        model = report_on(case)
     if html is None and markdown is None and not common.json:
         is_archive = run is not None and run.is_file()
         html = (Path() if case.directory is None or is_archive else case.directory) / store.REPORT
@@ -73,35 +68,22 @@ def report(
     return Answer((" ".join(model.story), *headline(model)[1:]), list(model.to_json()))
 
 
-def _material(case: Case) -> Material:
-    """Read the evidence and check the file. Raises: Inconclusive if there is nothing at all, OSError."""
+def report_on(case: Case) -> RunReport:
+    """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
     evidence = replace(case.evidence(keep_logs=True), notes=())  # the report has notes of its own
     histories, recording = evidence.histories, case.recording(clients=False)
-    has = {"file": case.file.is_file(), "histories": histories is not None, "votes": bool(recording.events)}
-    if not any(has.values()):
+    if not (case.file.is_file() or histories or recording.events):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             "Start a cluster with `votesync up`, or name a recorded run with --run.",
         )
-    people = clients(histories, recording.base) if histories is not None else None
-    order = OrderReader(histories, people.sends if people is not None else {})
+    people = clients(histories, recording.base) if histories else None
+    order = OrderReader(histories, people.sends if people else {})
     file = project_files.from_here(case.file)  # readers of the report have other directories
-    verdict = check(file, evidence, case.size, observers=[order.feed]) if has["file"] else None
-    picture = canvas(recording)
-    mark(picture, recording, verdict.to_json() if verdict else (), case.lines())
-    return Material(
-        title=case.title,
-        source=str(file) if has["file"] else case.title,
-        recording=recording,
-        clients=people,
-        verdict=verdict,
-        broken=tuple(picture.violations),
-        order=order.result() if case.size else None,
-        order_by="" if not case.size else "the file" if histories is None else "the histories",
-        missing={name: note for name, note in MISSING.items() if not has[name]},
-        notes=tuple(_notes(case, recording, people)),
-        deeds=tuple(case.deeds()),
-    )
+    verdict = check(file, evidence, case.size, observers=[order.feed]) if file.is_file() else None
+    violations = locate_violations(recording, verdict.to_json() if verdict else (), case.lines())
+    material = Material(recording, case.deeds(), people, verdict, violations, order.result() if case.size else None)
+    return build_report(case.title, material, tuple(_notes(case, recording, people)))
 
 
 def _notes(case: Case, recording: Recording, people: Clients | None) -> Iterator[str]:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -14,11 +12,14 @@ from votesync_cli import completions
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_engine, read_or_bare
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.jsonlines import json_objects
 from votesync_cli.progress import say
 from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
+from votesync_cli.runs.extent import files_in
 from votesync_cli.runs.gather import Budget
 from votesync_cli.runs.locate import as_directory, runs_of
+from votesync_cli.runs.logs import lines_of
 from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_text
 from votesync_cli.verbs import Verbs
 
@@ -59,11 +60,11 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
     place = runs_of(common)
     record = _named_run(place, run)
     files = tuple((name, status.st_size) for name, status in store.files_of(record.path) if not name.startswith("."))
-    settings = _rows(record.path / store.SETTINGS)
+    settings = store.read_json(record.path / store.SETTINGS)
     listed = Listed.of(record, store.latest(place) if record.path.parent == place else None)
     spoken = run if Path(run).exists() or (listed.latest and run == store.LATEST) else record.name
-    deeds = tuple(_rows(record.path / store.DEEDS))
-    return details(listed, settings[0] if settings else {}, store.verdict_of(record.path), deeds, files, spoken)
+    deeds = tuple(json_objects(lines_of(*files_in(record.path / store.DEEDS))))
+    return details(listed, settings, store.verdict_of(record.path), deeds, files, spoken)
 
 
 @runs.verb()
@@ -86,12 +87,8 @@ def keep(
                 f"Cannot record the run: {error.strerror or error} ({error.filename}).", "Check the disk and its permissions."
             ) from error
     size = store.disk_size(run.path)
-    text = "\n".join(
-        [
-            f"Recorded run {run.name} ({size_text(size)}). It is still in progress.",
-            *(f"Not recorded: {x}." for x in run.missing),
-        ]
-    )
+    text = f"Recorded run {run.name} ({size_text(size)}). It is still in progress."
+    text += "".join(f"\nNot recorded: {what}." for what in run.missing)
     return Said("runs", text, {"run": run.name, "bytes": size, "missing": list(run.missing), "path": str(run.path)})
 
 
@@ -114,7 +111,8 @@ def pack(
     record = _named_run(place, run)
     if record.state == "open" and record.path.parent == place:
         say(f"Run {record.name} is in progress. Recording its current state.")
-        recorder.attempt("packing what was recorded earlier", lambda: keep(common))
+        with store.or_note("packing what was recorded earlier"):
+            keep(common)
         record = store.read(record.path) or record
     done = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in done.left_out:
@@ -163,13 +161,3 @@ def _named_run(place: Path, word: str) -> store.Run:
     if run is None:
         raise UsageError(f"{word} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
     return run
-
-
-def _rows(path: Path) -> list[Mapping[str, Any]]:
-    """The objects of a JSON file (one object) or a JSON Lines file; none where it is damaged."""
-    try:
-        text = path.read_text(encoding="utf-8")
-        rows = map(json.loads, text.splitlines() if path.suffix == ".jsonl" else [text])
-        return [row for row in rows if isinstance(row, dict)]
-    except (OSError, ValueError, RecursionError):
-        return []

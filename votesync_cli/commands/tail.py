@@ -24,10 +24,11 @@ from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import RunOption, point_in_time
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.case import Case
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import run_or_project
+from votesync_cli.runs.logs import LogFiles
 from votesync_cli.views.follow import JsonOutput, LastRounds, Show, TailOutput, follow_logs, read_all
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
@@ -164,6 +165,7 @@ def _replay(
 
     Raises: Inconclusive where there is no vote log, UsageError.
     """
+    assert isinstance(case.logs, LogFiles)
     nodes = case.logs.node_ids()
     if not nodes:
         raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")

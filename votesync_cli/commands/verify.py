@@ -15,8 +15,8 @@ from votesync_cli.errors import UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKS
 from votesync_cli.result import Answer
-from votesync_cli.runs.case import Overrides
-from votesync_cli.runs.locate import case_to_verify
+from votesync_cli.runs.case import PATIENCE, Overrides, open_case
+from votesync_cli.runs.locate import subject_to_verify
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.mending import mended
@@ -60,7 +60,11 @@ def verify(
     """
     if run is not None and target is not None:
         raise UsageError("FILE and --run cannot be combined.", "A run brings its own output.txt: omit FILE.")
-    with case_to_verify(common, run, target, Overrides(history, votes, journals)) as case:
+    overrides = Overrides(history, votes, journals)
+    for path in filter(None, overrides):
+        path.stat()  # fails if it does not exist
+    subject = subject_to_verify(common, run, target)
+    with open_case(common, subject, overrides, target, PATIENCE) as case:
         case.require_file()
         evidence = case.evidence()
     if self_test and not case.file.is_file():

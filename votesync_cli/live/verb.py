@@ -33,9 +33,10 @@ from votesync_cli.live.server import Doings, Pages
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.watch import FileChecker, VoteWatcher
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import from_here
-from votesync_cli.runs.locate import case_to_show
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.runs.case import open_case
+from votesync_cli.runs.locate import run_or_project
 
 PORT = 8765
 TRIED = 20  # ports, if others use the first ones
@@ -81,7 +82,7 @@ def live(
 
 def recorded_page(common: Common, run: Path) -> str:
     """The page of a recorded run. Raises: VotesyncError."""
-    with case_to_show(common, run) as case:
+    with open_case(common, run_or_project(common, run)) as case:
         recording, verdict = votes_to_draw(case), case.saved_verdict()
     return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
 

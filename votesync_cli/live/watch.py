@@ -22,8 +22,8 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.live import command
 from votesync_cli.live.chronicle import Chronicle, News
 from votesync_cli.live.text import SharedText
-from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.runs import recorder, store
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.runs import store
 from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
@@ -87,7 +87,7 @@ class VoteWatcher(threading.Thread):
         return self._chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))
 
     def _read_deeds(self) -> None:
-        run = recorder.current(self._project)
+        run = store.current(self._project)
         path = run.path / store.DEEDS if run is not None else None
         with contextlib.suppress(OSError):  # a run that is being recorded moves
             if path is not None and path.exists() and (size := path.stat().st_size) != self._deeds:

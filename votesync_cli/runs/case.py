@@ -1,10 +1,11 @@
 """A `Case` is all the evidence of one run. Every verb that looks at a run gets one, and asks nobody else.
 
-`Case.live`, `Case.recorded` and `Case.named` find the evidence. `evidence` reads it for the checker, `recording` for display.
+`open_case` finds the evidence. `Case.evidence` reads it for the checker, `Case.recording` for display.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -13,14 +14,15 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import is_elsewhere, open_engine
 from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.project.project_files import HISTORY, from_here
-from votesync_cli.project.services import OUTPUT
-from votesync_cli.runs import recorder, store
+from votesync_cli.project.services import OUTPUT, ComposeProject
+from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
 from votesync_cli.verify.check import Evidence
@@ -40,7 +42,37 @@ class Overrides(NamedTuple):
     journals: Path | None = None
 
 
+class LooseFile(NamedTuple):
+    """A shared file that belongs to no project and no recorded run."""
+
+    title: str
+    path: Path
+
+
+Subject = Path | ComposeProject | LooseFile  # a path is the directory of a recorded run
 NO_OVERRIDES = Overrides()
+
+
+@contextlib.contextmanager
+def open_case(
+    common: Common, subject: Subject, overrides: Overrides = NO_OVERRIDES, file: Path | None = None, patience: float = 0.0
+) -> Iterator[Case]:
+    """The case of a subject. If a project's engine does not answer, it still has the files on this machine."""
+    if isinstance(subject, LooseFile):
+        yield Case.named(subject.title, subject.path, overrides)
+    elif isinstance(subject, Path):
+        yield Case.recorded(subject, overrides)
+    else:
+        needs = ["The files on other hosts were not fetched"] if is_elsewhere(common, subject) else []
+        needs += [] if overrides.votes else ["No vote logs"]
+        with contextlib.ExitStack() as stack:
+            try:
+                engine, problems = stack.enter_context(open_engine(common, subject)) if needs else None, []
+            except VotesyncError as error:
+                engine, problems = None, [f"{what}: {error.message}" for what in needs]
+            case = Case.live(subject, engine, overrides, file, patience)
+            case.problems += problems
+            yield case
 
 
 @dataclass(slots=True)
@@ -108,10 +140,10 @@ class Case:
     ) -> Case:
         """A project as it is now; without an engine, only its files. For `file` and `patience`, see `measure_extent`."""
         history = overrides.history or project.shared_dir / HISTORY
-        extent = measure_extent(project, history, lambda: _fetch(engine, project), file, patience)
+        extent = measure_extent(project, engine, history, file, patience)
         case = cls.named(project.name, file or from_here(extent.file), overrides._replace(history=history))
         case.size, case.history_sizes, case.problems = extent.size, extent.histories, list(extent.problems)
-        case.overrides, case.run, case.is_live = overrides, recorder.current(project), True
+        case.overrides, case.run, case.is_live = overrides, store.current(project), True
         case.copies = project.outputs if project.has_copies else {}
         data = [node.data_dir for node in project.nodes if node.data_dir is not None]
         if not overrides.journals and any(os.path.exists(path / JOURNAL_DIR) for path in data):
@@ -127,10 +159,10 @@ class Case:
             self.problems.append(f"No vote logs: {error.message}")
             return
         exists = bool(self.logs.nodes)
-        self.earlier = recorder.evidence_before(project, running=exists)
+        self.earlier = store.before(self.run) if self.run else () if exists else store.left_behind(project)
         if names := ", ".join(run.name for run in self.earlier):
             self.notes.append(f"Vote logs of earlier rounds: run {names}." if exists else f"Vote logs: recorded run {names}.")
-        elif not exists and (last := store.latest(store.place(project.state_dir))) is not None:
+        elif not exists and (last := store.latest(project.state_dir / store.RUNS)) is not None:
             place = os.path.relpath(last.path / store.VOTES)
             self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {place}")
 
@@ -179,7 +211,8 @@ class Case:
         """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""
         run = self.run
         if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
-            recorder.attempt("the verdict is not recorded", lambda: store.note_verdict(run, by, list(rows), store.now()))
+            with store.or_note("the verdict is not recorded"):
+                store.note_verdict(run, by, list(rows), store.now())
 
     # --- for display ---
 
@@ -215,10 +248,3 @@ class Case:
         """The rows of the last `verify` of a recorded run; none if it was never verified."""
         rows = store.verdict_of(self.directory).get("verify") if self.directory else None
         return rows if isinstance(rows, list) else []
-
-
-def _fetch(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
-    try:
-        return engine.fetch(project) if engine is not None else ()
-    except VotesyncError as error:
-        return [f"The files on other hosts were not fetched: {error.message}"]

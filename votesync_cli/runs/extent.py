@@ -8,13 +8,15 @@ histories, vote logs and journals that are read afterwards.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.engines.base import Engine
 from votesync_cli.engines.polling import POLL
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.project.services import ComposeProject
 
 
 class Extent(NamedTuple):
@@ -27,20 +29,27 @@ class Extent(NamedTuple):
 
 
 def measure_extent(
-    project: ComposeProject, history: Path, fetch: Callable[[], Sequence[str]], file: Path | None = None, patience: float = 0.0
+    project: ComposeProject, engine: Engine | None, history: Path, file: Path | None = None, patience: float = 0.0
 ) -> Extent:
-    """Measure a project's `file`, by default its furthest copy. `fetch` brings the files of other hosts to this one.
+    """Measure a project's `file`, by default its furthest copy. The `engine` brings the files of other hosts to this one.
 
     Waits up to `patience` seconds for the end of a round that is being written. Raises: OSError.
     """
-    fetch()
+    _fetch(engine, project)
     histories = {path: file_size(path) for path in files_in(history, "*.jsonl")}
     furthest = project.output
     least = file_size(furthest)
     size = _whole_rounds(file or furthest, patience)
     if size < least:  # a copy that is behind need not have anything that was acknowledged
         histories = dict.fromkeys(histories, 0)
-    return Extent(file or furthest, size, histories, fetch())
+    return Extent(file or furthest, size, histories, _fetch(engine, project))
+
+
+def _fetch(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
+    try:
+        return engine.fetch(project) if engine is not None else ()
+    except VotesyncError as error:
+        return [f"The files on other hosts were not fetched: {error.message}"]
 
 
 def file_size(file: Path) -> int:

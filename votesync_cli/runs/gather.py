@@ -11,7 +11,6 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -19,12 +18,12 @@ from node_runtime import platform
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
-from votesync_cli.project.services import OUTPUT
+from votesync_cli.project.services import OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
 from votesync_cli.verify.rules_journal import JOURNAL_DIR
+from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
 
 MOST_BYTES = 1024 * 1024 * 1024  # that one run keeps
 MOST_SECONDS = 15.0  # limit for gathering, so that `down` is not delayed
@@ -33,8 +32,6 @@ _LAST_CHANCE = 1.0  # seconds for a reader to notice that time is up
 _AT_ONCE = 8  # services whose logs are read at the same time
 _CHUNK = 1024 * 1024
 _PAGE = 4096
-_BLOCK = b"\nContainer "
-_ROUND = b"\n" + b"#" * 56
 
 
 @dataclass(slots=True)
@@ -71,22 +68,6 @@ class Budget:
         return late or size > self.bytes
 
 
-class Counter:
-    """Counts the blocks and rounds of a shared file that is fed in pieces."""
-
-    def __init__(self) -> None:
-        self.blocks = 0
-        self.rounds = 0
-        self._end = b"\n"
-
-    def feed(self, piece: bytes) -> None:
-        """The next piece."""
-        data = self._end + piece
-        self.blocks += data.count(_BLOCK) - self._end.count(_BLOCK)
-        self.rounds += data.count(_ROUND) - self._end.count(_ROUND)
-        self._end = data[-(len(_ROUND) - 1) :]
-
-
 def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: Budget) -> Run:
     """Copy all evidence below `stage`; returns the run with what there is to say about it.
 
@@ -94,16 +75,15 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
 
     Raises: VotesyncError where the engine does not say which services there are, OSError.
     """
-    shared = project.shared_dir if project.services else None  # unknown without a compose file
-    fetch = partial(engine.fetch, project)
+    history = project.shared_dir / project_files.HISTORY if project.services else None  # unknown without a compose file
     output, size, histories, problems = (
-        measure_extent(project, shared / project_files.HISTORY, fetch) if shared else (None, 0, dict[Path, int](), fetch())
+        measure_extent(project, engine, history) if history else (None, 0, dict[Path, int](), ())
     )
     budget.missing += problems
     reserved = size if size <= budget.bytes else 0
     budget.bytes -= reserved
-    if shared:
-        _copy_files(shared / project_files.HISTORY, "*.jsonl", stage, store.HISTORY, budget)
+    if history:
+        _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
     services = engine.observe(project)
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:
@@ -111,15 +91,15 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     _copy_journals(project, stage, budget)
     budget.bytes += reserved
     budget.deadline = max(budget.deadline, time.monotonic() + _LAST_SECONDS)
-    count = Counter()
+    count = Tally([BLOCK_START, ROUND_END])
     is_copied = output is not None and output.is_file() and copy(output, stage / OUTPUT, budget, what=OUTPUT, count=count)
     return replace(
         run,
         nodes=max(run.nodes, sum(one.role == "node" for one in services)),  # the cluster may have grown since it was opened
         histories={path.name: length for path, length in histories.items()},
         size=size,
-        messages=count.blocks if is_copied else None,
-        rounds=count.rounds if is_copied else None,
+        messages=count.counts[BLOCK_START] if is_copied else None,
+        rounds=count.counts[ROUND_END] if is_copied else None,
         copies=_record_copies(project, stage, budget) if is_copied and project.has_copies else {},
         missing=tuple(budget.missing),
         cut_logs=tuple(budget.cut_logs),
@@ -162,7 +142,7 @@ def _length_in(path: Path, file: Path) -> int | None:
     return size
 
 
-def copy(source: Path, target: Path, budget: Budget, *, what: str, count: Counter | None = None) -> bool:
+def copy(source: Path, target: Path, budget: Budget, *, what: str, count: Tally | None = None) -> bool:
     """Copy a regular file up to its current size, though it may grow meanwhile; returns whether it was copied.
 
     Raises: OSError.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from votesync_cli.engines.base import Engine, LogLine
 from votesync_cli.engines.context import whole_log
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import LINKS
 from votesync_cli.runs.extent import files_in
 from votesync_cli.votes.events import LogReader, Start
@@ -81,10 +81,6 @@ class ClusterLogs:
     def by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """All logs merged, from `since` (Unix seconds) on."""
         return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
-
-    def node_ids(self) -> list[int]:
-        """The nodes of the cluster."""
-        return [node.id for node in self._project.nodes]
 
     def _fetch(self) -> Iterator[bytes]:
         for node in self.nodes:

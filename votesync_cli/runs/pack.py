@@ -6,7 +6,6 @@ Anything else in an archive is refused.
 
 from __future__ import annotations
 
-import contextlib
 import gzip
 import hashlib
 import os
@@ -180,11 +179,3 @@ def _is_safe(name: str) -> bool:
     """Whether this is `<run>/<file>` in plain characters: not absolute, not hidden, and without `..`."""
     parts = name.split("/")
     return 2 <= len(parts) <= _DEPTH and all(_PART.match(part) and ".." not in part for part in parts)
-
-
-def forget_unpacked(archive: Path) -> None:
-    """Remove what was unpacked from this archive."""
-    cached = _unpacked.pop(archive.resolve(), None)
-    if cached is not None:
-        with contextlib.suppress(OSError):
-            cached[0].cleanup()

@@ -13,37 +13,23 @@ import platform
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.plan import Operation
-from votesync_cli.errors import CommandFailed, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.errors import CommandFailed
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, copy_logs, gather, recorded_log
 from votesync_cli.version import full_version
 
-T = TypeVar("T")
-
 LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
-
-
-def attempt(what: str, deed: Callable[[], T]) -> T | None:
-    """Do it; if that fails, report it in a note and return None."""
-    try:
-        return deed()
-    except VotesyncError as error:
-        say(f"note: {what}: {error.message}")
-    except OSError as error:
-        say(f"note: {what}: {error.strerror or error}{f' ({error.filename})' if error.filename else ''}.")
-    return None
 
 
 # --- opening ---
@@ -66,8 +52,8 @@ def opened(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun
 
     Raises: VotesyncError, OSError.
     """
-    directory = store.place(project.state_dir)
-    before = [run for run in store.all_runs(directory) if run.project == project.name]
+    directory = project.state_dir / store.RUNS
+    before = store.project_runs(project)
     for old in before:
         if old.ended is None:
             store.write(replace(old, ended=begun.at))  # its cluster disappeared without `down`
@@ -105,7 +91,10 @@ def begin(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *
     Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
     """
     at, size, ended = store.now(), 0, None
-    if any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps) and current(project) is not None:
+    if (
+        any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
+        and store.current(project) is not None
+    ):
         ended = finish(engine, project)
     if ended is not None:
         size = ended.size or 0  # what the nodes write from now on belongs to the new run
@@ -120,8 +109,7 @@ def last_words(engine: Engine, project: ComposeProject, begun: Beginning, name: 
     run = begun.ended
     if run is None or name in run.cut_logs:
         return
-
-    def read_again() -> None:
+    with store.or_note(f"the last log lines of {name} are not recorded"):
         engine.stop(project, name, next((one.stop_grace_period for one in project.services if one.name == name), 5.0))
         service = next(one for one in engine.observe(project) if one.service == name)
         with tempfile.TemporaryDirectory(dir=run.path, prefix=store.DRAFT) as draft:
@@ -132,8 +120,6 @@ def last_words(engine: Engine, project: ComposeProject, begun: Beginning, name: 
             project_files.give(recorded_log(Path(draft), service))
             recorded_log(Path(draft), service).replace(recorded_log(run.path, service))
 
-    attempt(f"the last log lines of {name} are not recorded", read_again)
-
 
 @contextlib.contextmanager
 def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any], begun: Beginning) -> Iterator[None]:
@@ -142,34 +128,14 @@ def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any]
     A block that fails may leave nodes whose run has ended. What they write from then on belongs to a new run, too.
     """
     is_done = False
-
-    def open_next() -> None:
-        if is_done or any(service.role == "node" for service in engine.observe(project)):
-            opened(project, engine.name, asked, begun)
-
     try:
         yield
         is_done = True
     finally:
-        if begun.ended is not None or (is_done and (begun.made or current(project) is None)):
-            attempt("this run is not recorded", open_next)
-
-
-def current(project: ComposeProject) -> store.Run | None:
-    """The run of the current cluster, if one is open."""
-    return next(reversed(store.open_runs(store.place(project.state_dir), project.name)), None)
-
-
-def evidence_before(project: ComposeProject, *, running: bool) -> list[store.Run]:
-    """The recorded runs whose vote logs cover the shared file: those before the open run, or all if nothing runs any more."""
-    run = current(project)
-    if run is not None or running:
-        return store.before(run) if run is not None else []
-    runs = [run for run in store.all_runs(store.place(project.state_dir)) if run.project == project.name]
-    output = project.output
-    if not runs or not output.is_file() or output.stat().st_size > (runs[-1].size or 0) or not store.has_all_votes(runs[-1]):
-        return []
-    return [*store.before(runs[-1]), runs[-1]]
+        if begun.ended is not None or (is_done and (begun.made or store.current(project) is None)):
+            with store.or_note("this run is not recorded"):
+                if is_done or any(service.role == "node" for service in engine.observe(project)):
+                    opened(project, engine.name, asked, begun)
 
 
 # --- adding to a run ---
@@ -177,17 +143,18 @@ def evidence_before(project: ComposeProject, *, running: bool) -> list[store.Run
 
 def note_chaos(project: ComposeProject, record: Path) -> None:
     """Add a record of chaos to the open run."""
-    run = current(project)
-    if run is not None:
-        attempt("the faults are not recorded", lambda: store.write(replace(run, chaos=(*run.chaos, record.name))))
+    if run := store.current(project):
+        with store.or_note("the faults are not recorded"):
+            store.write(replace(run, chaos=(*run.chaos, record.name)))
 
 
 def note_deed(project: ComposeProject, verb: str, what: str) -> None:
     """Add a manual fault or repair to the open run."""
-    run = current(project)
-    if run is not None:
+    if run := store.current(project):
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": verb, "what": what}
-        attempt("this is not recorded", lambda: store.append_deed(run, row))
+        with store.or_note("this is not recorded"), (run.path / store.DEEDS).open("a", encoding="utf-8") as deeds:
+            deeds.write(json.dumps(row, ensure_ascii=False) + "\n")
+            project_files.give(run.path / store.DEEDS)
 
 
 # --- gathering ---
@@ -195,14 +162,17 @@ def note_deed(project: ComposeProject, verb: str, what: str) -> None:
 
 def finish(engine: Engine, project: ComposeProject) -> store.Run | None:
     """Gather all evidence right before the services are removed, and end the run; None if that fails."""
-    return attempt("the run is not recorded", lambda: keep(engine, project, end=True))
+    with store.or_note("the run is not recorded"):
+        return keep(engine, project, end=True)
+    return None
 
 
 def drop(project: ComposeProject, engine: str) -> None:
     """Call this after `down`: a run that is still open ends without evidence."""
-    run = current(project)
+    run = store.current(project)
     if run is not None and run.engine == engine:
-        attempt("the run is still marked as open", lambda: store.write(replace(run, ended=store.now(), dropped=True)))
+        with store.or_note("the run is still marked as open"):
+            store.write(replace(run, ended=store.now(), dropped=True))
 
 
 def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: Budget | None = None) -> store.Run:
@@ -210,7 +180,7 @@ def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: 
 
     Raises: VotesyncError, OSError.
     """
-    run = current(project) or opened(project, engine.name, {}, Beginning(store.now()))
+    run = store.current(project) or opened(project, engine.name, {}, Beginning(store.now()))
     with project_files.locked(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read(run.path) or run  # another program may have changed it
         for left in run.path.glob(f"{store.DRAFT}*"):

@@ -84,23 +84,11 @@ def details(
     facts = [*_facts(run), *_asked(settings), ("verdict", _verdict(verdict, dict(files).get(OUTPUT))), *_judgements(verdict)]
     facts += [("manual", f"{deed.get('verb')} {deed.get('what')}") for deed in deeds]
     kinds = Table(("evidence", "files", "bytes"), tuple(_kinds(files)), frozenset({"files", "bytes"}))
-    verbs = ("explain 2", "timeline", "tail", "verify") if run.kept is not None else ()
-    ways = ["Next:", *(f"  votesync {verb} --run {word}" for verb in verbs)] if verbs else []
-    page: list[Part] = [
-        head,
-        Table(("", ""), tuple(facts)),
-        *(f"Not recorded: {what}." for what in run.missing),
-        "",
-        kinds,
-        *ways,
-    ]
-    row = {
-        "settings": dict(settings),
-        "verdicts": dict(verdict),
-        "deeds": [dict(deed) for deed in deeds],
-        "files": [{"name": name, "bytes": size} for name, size in files],
-    }
-    return Answer(page, [listed.to_json() | row])
+    page: list[Part] = [head, Table(("", ""), tuple(facts)), *(f"Not recorded: {what}." for what in run.missing), "", kinds]
+    if run.kept is not None:
+        page += ["Next:", *(f"  votesync {verb} --run {word}" for verb in ("explain 2", "timeline", "tail", "verify"))]
+    sizes = [{"name": name, "bytes": size} for name, size in files]
+    return Answer(page, [listed.to_json() | {"settings": settings, "verdicts": verdict, "deeds": deeds, "files": sizes}])
 
 
 _STATES = {

@@ -8,19 +8,22 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import itertools
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
 
 from node_runtime import platform
-from votesync_cli.errors import EnvironmentFault, UsageError, check_format
-from votesync_cli.project.project_files import give, write_file
-from votesync_cli.project.services import OUTPUT
+from votesync_cli.errors import UsageError, VotesyncError, check_format
+from votesync_cli.jsonlines import json_object
+from votesync_cli.progress import say
+from votesync_cli.project.project_files import give, make_directory, write_file
+from votesync_cli.project.services import OUTPUT, ComposeProject
 
 RUNS = "runs"
 LATEST = "latest"
@@ -43,7 +46,12 @@ OURS = frozenset({MARKER, COMPOSE, SETTINGS, VERDICT, DEEDS, REPORT, LOCK, *GATH
 
 _FORMAT = 1
 _NAME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ)(?:-(\d{1,6}))?\Z")
-_MOMENT = "%Y-%m-%dT%H:%M:%SZ"
+_PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
+    **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
+    **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
+    "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},
+    "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,17 +118,7 @@ def now() -> datetime:
 
 def iso_time(at: datetime | None) -> str | None:
     """`2026-11-24T02:31:07Z`."""
-    return at.astimezone(UTC).strftime(_MOMENT) if at is not None else None
-
-
-def place(state_dir: Path) -> Path:
-    """The directory of a project's runs."""
-    return state_dir / RUNS
-
-
-def name_for(at: datetime) -> str:
-    """`2026-11-24T02-31-07Z`: a name that needs no quoting on any file system or shell."""
-    return at.astimezone(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
+    return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ") if at is not None else None
 
 
 def is_name(text: str) -> bool:
@@ -129,38 +127,40 @@ def is_name(text: str) -> bool:
 
 
 def make(runs: Path, at: datetime) -> Path:
-    """Make a directory for a run, with a suffix if the name is taken.
+    """Make a directory for a run: `2026-11-24T02-31-07Z`, which needs no quoting anywhere, with a number if that is taken.
 
-    Raises: EnvironmentFault.
+    Raises: EnvironmentFault, OSError.
     """
+    make_directory(runs)
+    name = f"{at.astimezone(UTC):%Y-%m-%dT%H-%M-%SZ}"
+    for number in itertools.count(1):
+        path = runs / (name if number == 1 else f"{name}-{number}")
+        with contextlib.suppress(FileExistsError):
+            path.mkdir()
+            break
+    give(path)
+    return path
+
+
+def read_json(path: Path) -> dict[str, Any]:
+    """The object in a file; empty if the file is missing or damaged."""
     try:
-        for directory in (runs.parent, runs):
-            if not directory.is_dir():
-                directory.mkdir(parents=True)
-                give(directory)
-        number = 1
-        while True:
-            path = runs / (name_for(at) if number == 1 else f"{name_for(at)}-{number}")
-            try:
-                path.mkdir()
-            except FileExistsError:
-                number += 1
-                continue
-            give(path)
-            return path
-    except OSError as error:
-        raise EnvironmentFault(f"{runs} cannot be written: {error.strerror}.", "Make the directory writable.") from None
+        return json_object(path.read_bytes())
+    except OSError:
+        return {}
 
 
 def read(path: Path) -> Run | None:
     """The run in this directory; None if it has no valid `run.json`."""
+    data = read_json(path / MARKER)
+    if data.get("votesync") != "run" or data.get("format") != _FORMAT or (path / MARKER).is_symlink():
+        return None
+    if "cut_logs" not in data and data.get("missing"):  # by an older version: it may have been any of them
+        data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
     try:
-        marker = path / MARKER
-        if marker.is_symlink():
-            return None
-        data = json.loads(marker.read_text(encoding="utf-8"))
-        return _from_json(path, data)
-    except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        values = {one.name: data[one.name] for one in fields(Run) if data.get(one.name) is not None}
+        return Run(path, **values | {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values})
+    except (ValueError, TypeError, AttributeError):
         return None
 
 
@@ -169,10 +169,9 @@ def check_readable(path: Path) -> None:
 
     Raises: EnvironmentFault.
     """
-    with contextlib.suppress(OSError, ValueError, RecursionError):
-        data = json.loads((path / MARKER).read_text(encoding="utf-8"))
-        if isinstance(data, dict) and data.get("votesync") == "run":
-            check_format(f"Run {path.name}", data.get("format"), _FORMAT)
+    data = read_json(path / MARKER)
+    if data.get("votesync") == "run":
+        check_format(f"Run {path.name}", data.get("format"), _FORMAT)
 
 
 def write(run: Run) -> Run:
@@ -199,9 +198,22 @@ def _names(runs: Path) -> list[str]:
     return sorted(names, key=_order)
 
 
-def open_runs(runs: Path, project: str) -> list[Run]:
-    """The runs of this project that have not ended, oldest first; the last one is that of the current cluster."""
-    return [run for run in all_runs(runs) if run.project == project and run.ended is None]
+def project_runs(project: ComposeProject) -> list[Run]:
+    """The runs of one project, oldest first."""
+    return [run for run in all_runs(project.state_dir / RUNS) if run.project == project.name]
+
+
+def current(project: ComposeProject) -> Run | None:
+    """The run of the current cluster, if one is open."""
+    return next((run for run in reversed(project_runs(project)) if run.ended is None), None)
+
+
+def left_behind(project: ComposeProject) -> list[Run]:
+    """The runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
+    runs, output = project_runs(project), project.output
+    if not runs or not has_all_votes(runs[-1]) or not output.is_file() or output.stat().st_size > (runs[-1].size or 0):
+        return []
+    return [*before(runs[-1]), runs[-1]]
 
 
 def point_latest(runs: Path) -> None:
@@ -279,6 +291,17 @@ def has_all_votes(run: Run) -> bool:
 # --- what belongs to a run ---
 
 
+@contextlib.contextmanager
+def or_note(what: str) -> Iterator[None]:
+    """If the block fails, say so in a note and go on: no verb fails because its run cannot be recorded."""
+    try:
+        yield
+    except VotesyncError as error:
+        say(f"note: {what}: {error.message}")
+    except OSError as error:
+        say(f"note: {what}: {error.strerror or error}{f' ({error.filename})' if error.filename else ''}.")
+
+
 def copy_path(run: Path, node: int) -> Path:
     """Where a node's copy of the file is if it was different. Otherwise, it is the beginning of output.txt."""
     return run / COPIES / f"node_{node}.txt"
@@ -286,11 +309,7 @@ def copy_path(run: Path, node: int) -> Path:
 
 def verdict_of(path: Path) -> Mapping[str, Any]:
     """What `verify` and `chaos` said last, from `verdict.json`; empty if neither has run."""
-    try:
-        data = json.loads((path / VERDICT).read_text(encoding="utf-8"))
-    except (OSError, ValueError, RecursionError):
-        return {}
-    return data if isinstance(data, dict) else {}
+    return read_json(path / VERDICT)
 
 
 def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], at: datetime) -> None:
@@ -307,17 +326,6 @@ def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], at: datetime) ->
 def _without_places(row: Mapping[str, Any]) -> dict[str, Any]:
     """A row without directories of this machine, since a packed run is for others."""
     return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
-
-
-def append_deed(run: Run, deed: Mapping[str, Any]) -> None:
-    """Add a line about a manual fault or repair.
-
-    Raises: OSError.
-    """
-    path = run.path / DEEDS
-    with path.open("a", encoding="utf-8") as stream:
-        stream.write(json.dumps(deed, ensure_ascii=False) + "\n")
-    give(path)
 
 
 def open_plain(path: Path) -> BinaryIO:
@@ -350,23 +358,3 @@ def disk_size(path: Path) -> int:
 def _order(name: str) -> tuple[str, int]:
     match = _NAME.match(name)
     return (match[1], int(match[2] or 1)) if match else (name, 0)
-
-
-def _from_json(path: Path, data: dict[str, Any]) -> Run:
-    if data["votesync"] != "run" or data["format"] != _FORMAT:
-        raise ValueError("not the marker of a run")
-    facts = {one.name: data[one.name] for one in fields(Run) if one.name in data}
-    times = {name: _moment(data.get(name)) for name in ("started", "kept", "ended")}
-    if times["started"] is None:
-        raise ValueError("it has no start")
-    if "cut_logs" not in data and data.get("missing"):  # by an older version: it may have been any of them
-        facts["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
-    lists = {name: tuple(map(str, facts.get(name) or ())) for name in ("missing", "chaos", "cut_logs")}
-    sizes = data.get("histories")
-    histories = {str(name): int(size) for name, size in sizes.items()} if sizes is not None else None
-    copies = {int(node): int(size) for node, size in (data.get("copies") or {}).items()}
-    return Run(path, **facts | times | lists | {"histories": histories, "copies": copies})
-
-
-def _moment(text: object) -> datetime | None:
-    return datetime.strptime(str(text), _MOMENT).replace(tzinfo=UTC) if text is not None else None

@@ -15,6 +15,7 @@ from node_runtime.protocol.blocks import SEPARATOR, parse_body
 
 _HEADER = b"Container "
 _BODY = b"Mensagem: "
+BLOCK_START, ROUND_END = b"\n" + _HEADER, b"\n" + SEPARATOR[:-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,3 +98,20 @@ def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
             if wanted.line in (block.line, block.line + 1) or wanted.message == (block.session, block.number):
                 return replace(round_, block=block)
     return None
+
+
+class Tally:
+    """Counts how often lines begin with some patterns, in a shared file that is fed in pieces. Much faster than parsing."""
+
+    def __init__(self, patterns: Iterable[bytes]) -> None:
+        self.counts = dict.fromkeys(patterns, 0)
+        self.size = 0
+        self._end = b"\n"
+
+    def feed(self, piece: bytes) -> None:
+        """The next piece."""
+        data = self._end + piece
+        for pattern in self.counts:
+            self.counts[pattern] += data.count(pattern) - self._end.count(pattern)
+        self.size += len(piece)
+        self._end = data[-len(ROUND_END) :]

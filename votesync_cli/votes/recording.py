@@ -6,9 +6,8 @@ logged on another machine or after a reboot is placed by its wall clock, and cou
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -17,6 +16,7 @@ from msgspec.structs import replace
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
+from votesync_cli.jsonlines import json_objects
 from votesync_cli.votes.events import Ballot, Event, LogReader, Members, Start
 from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
 
@@ -152,7 +152,7 @@ def _aligned(events: Sequence[Event], base: int, out: Recording) -> list[Event]:
 def _read_history(lines: Iterable[bytes], out: Recording) -> None:
     """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
     shift = 0
-    for event in _rows(lines):
+    for event in json_objects(lines):
         if event.get("event") == "begin":
             check_format(f"The history of session {event.get('session')}", event.get("version"), HISTORY_VERSION)
         mono = _whole(event.get("mono"))
@@ -185,17 +185,6 @@ def _note_message(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sen
     return True
 
 
-def _rows(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
-    """The objects of a file of JSON Lines, without lines that are torn or foreign."""
-    for line in lines:
-        try:
-            row = json.loads(line)
-        except (ValueError, RecursionError):
-            continue
-        if isinstance(row, dict):
-            yield row
-
-
 def _whole(value: object) -> int | None:
     return value if type(value) is int else None
 
@@ -226,7 +215,7 @@ class Deed(NamedTuple):
 def deeds_of(lines: Iterable[bytes]) -> list[Deed]:
     """Parse the record of a run. Faults on links and clocks are skipped because the nodes log them."""
     out = []
-    for row in _rows(lines):
+    for row in json_objects(lines):
         match row:
             case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(verb), "what": str(what)} if verb != "fault":
                 out.append(Deed(t, float(ts), verb, what))

@@ -6,9 +6,9 @@ Times are in microseconds after the start of the report. `missing` explains what
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, spreads, sums, time_grid
 from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
@@ -24,23 +24,22 @@ from votesync_cli.votes.recording import Deed, Recording, pauses
 NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
 LONGEST = 8  # times the busy time that the report covers at most
 MARGIN = 0.1  # share of the busy time that is shown before and after it
+MISSING = {  # notes for the sections that lack evidence
+    "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
+    "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
+    "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
+}
 
 
-@dataclass(frozen=True, slots=True)
-class Material:
-    """The evidence. `broken` are violations with their rounds, and `order_by` names the source of the times in `order`."""
+class Material(NamedTuple):
+    """The evidence, and what the checker found."""
 
-    title: str
-    source: str
     recording: Recording
-    clients: Clients | None = None
-    verdict: Report | None = None
-    broken: tuple[Violation, ...] = ()
-    order: Overtaking | None = None
-    order_by: str = ""
-    missing: Mapping[str, str] = field(default_factory=dict)
-    notes: tuple[str, ...] = ()
-    deeds: tuple[Deed, ...] = ()
+    deeds: Sequence[Deed]
+    clients: Clients | None
+    verdict: Report | None
+    violations: Sequence[Violation]
+    order: Overtaking | None
 
 
 @dataclass(slots=True)
@@ -56,7 +55,10 @@ class Curves:
 
 @dataclass(slots=True)
 class RunReport:
-    """The report. `began` is its start in Unix seconds, if known; `busy` is the time in which messages were sent."""
+    """The report. `began` is its start in Unix seconds, if known; `busy` is the time in which messages were sent.
+
+    `order_by` names the source of the times in `order`.
+    """
 
     title: str
     source: str
@@ -118,24 +120,24 @@ def _plain(value: object) -> Any:
     return value
 
 
-def build_report(material: Material) -> RunReport:
+def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunReport:
     """Compose the report."""
-    recording = material.recording
+    recording, deeds, people, verdict, violations, order = material
     seen = votes(recording)
-    busy = _busy(seen, material.clients) or (recording.events[0].t if recording.events else 0,) * 2
+    busy = _busy(seen, people) or (recording.events[0].t if recording.events else 0,) * 2
     zero, end = _shown(recording, busy)
-    highlights = find_highlights(seen.rounds, recording, material.broken)
-    people, base = material.clients, recording.base
+    highlights = find_highlights(seen.rounds, recording, violations)
+    base = recording.base
     ordered = sorted(people.waits) if people is not None else []
-    recording.paused = pauses(material.deeds, base, end)
-    happened = sorted([*event_rows(recording.events), *by_hand(material.deeds, base)], key=lambda event: event.t)
+    recording.paused = pauses(deeds, base, end)
+    happened = sorted([*event_rows(recording.events), *by_hand(deeds, base)], key=lambda event: event.t)
     broken = _faults(recording, busy[1])
-    deeds = [(deed.at(base), deed) for deed in material.deeds]
+    has = {"file": verdict, "histories": people, "votes": recording.events}
     return RunReport(
-        title=material.title,
-        source=material.source,
-        verdict=material.verdict,
-        story=tuple(run_story(zero, busy, seen, people, broken, deeds, material.verdict)),
+        title=title,
+        source=verdict.file if verdict else title,
+        verdict=verdict,
+        story=tuple(run_story(zero, busy, seen, people, broken, [(deed.at(base), deed) for deed in deeds], verdict)),
         began=(base + zero) / 1e6 if base is not None else None,
         policy=_policy(recording),
         busy=(busy[0] - zero, busy[1] - zero),
@@ -147,15 +149,13 @@ def build_report(material: Material) -> RunReport:
         per_round=spread(r.messages for r in seen.rounds),
         clients=people.rows if people is not None else None,
         evenness=evenness([row.mean for row in people.rows if row.mean is not None]) if people is not None else None,
-        order=material.order,
-        order_by=material.order_by,
+        order=order,
+        order_by="" if order is None else "the histories" if people else "the file",
         events=[event._replace(t=event.t - zero) for event in happened],
         stretches=[s._replace(start=s.start - zero, end=s.end - zero) for s in broken],
-        moments=[
-            replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, recording, material.broken)
-        ],
-        missing=material.missing,
-        notes=material.notes,
+        moments=[replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, recording, violations)],
+        missing={name: note for name, note in MISSING.items() if not has[name]},
+        notes=notes,
         votes=_from_zero(seen, zero),
     )
 

@@ -12,9 +12,9 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.insight.report.nodes import RoundStats
-from votesync_cli.insight.timeline.diagram import DiagramScope, Mark, Timeline, Violation, draw_timeline
+from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.insight.timeline.svg import svg
-from votesync_cli.insight.timing import replaced, spell_of
+from votesync_cli.insight.timing import replaced
 from votesync_cli.votes.events import Election, Event, Leader
 from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import RoundTrace
@@ -159,9 +159,3 @@ def _window(moment: Highlight, recorded: Recording, broken: Iterable[Violation])
             spell = spells[violation.round]
             picture.violations.append(violation._replace(start=spell.start, end=spell.end))
     return picture
-
-
-def canvas(recording: Recording) -> Timeline:
-    """An empty diagram of the run, in which `timeline.verdict.mark` locates violations."""
-    spells = [spell for trace in recording.traces.values() if (spell := spell_of(trace)) is not None]
-    return Timeline(rounds=spells, marks=[Mark(event.t, 0, "end", 0, None, "") for event in recording.events[-1:]])

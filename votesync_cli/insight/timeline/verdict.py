@@ -6,26 +6,14 @@ A counterexample quotes lines of the file, of histories or of vote logs. Each of
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
+from votesync_cli.insight.timing import spell_of
+from votesync_cli.jsonlines import json_object
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.recording import Recording
-
-
-class Failure(NamedTuple):
-    """A rule that failed, and what its counterexample refers to: lines of the file, messages, rounds, times of votes.
-
-    A message is (session, number, whether its acknowledgement is quoted). Times are from the monotonic clock.
-    """
-
-    rule: str
-    text: str
-    lines: tuple[int, ...] = ()
-    messages: tuple[tuple[str, int, bool], ...] = ()
-    rounds: tuple[int, ...] = ()
-    times: tuple[int, ...] = ()
 
 
 def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
@@ -39,78 +27,57 @@ def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
     return rows
 
 
-def failures(rows: Iterable[Mapping[str, Any]]) -> list[Failure]:
-    """The rules that failed, from the JSON of a verdict."""
-    return [_failure(row) for row in rows if row.get("status") == "FAIL"]
+def mark(picture: Timeline, recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
+    """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it."""
+    failed = [(row, row.get("counterexample") or {}) for row in verdict if row.get("status") == "FAIL"]
+    round_of_line = _rounds_of_lines({line for _, example in failed for line in _lines(example)}, recording, file)
+    spells = {spell.round: spell for spell in picture.rounds}
+    for row, example in failed:
+        rule, many = str(row.get("rule")), row.get("violations") or 1
+        text = str(example.get("what") or row.get("detail") or "it is broken") + (
+            f" (the first of {many:,})" if many > 1 else ""
+        )
+        rounds, times = _clues(example, recording)
+        shown = [
+            spells[index] for index in dict.fromkeys([*map(round_of_line.get, _lines(example)), *rounds]) if index in spells
+        ]
+        if shown:
+            picture.violations += [Violation(rule, spell.start, spell.end, spell.round, text) for spell in shown]
+        elif not times:
+            picture.notes.append(f"verify found a violation of {rule} outside this diagram: {text}")
+        elif 0 <= (t := times[0] - picture.zero) <= picture.end:
+            picture.violations.append(Violation(rule, t, t, None, text))
+    picture.violations.sort(key=lambda violation: violation.start)
 
 
-def _failure(row: Mapping[str, Any]) -> Failure:
-    shown, many = row.get("counterexample") or {}, row.get("violations") or 1
-    text = str(shown.get("what") or row.get("detail") or "it is broken")
-    places, votes = shown.get("places") or (), shown.get("votes") or ()
-    quoted = [_event(place["text"]) for place in places if place.get("source")]
-    return Failure(
-        str(row.get("rule")),
-        f"{text} (the first of {many:,})" if many > 1 else text,
-        tuple(place["line"] for place in places if place.get("line") and not place.get("source")),
-        tuple((str(event["session"]), event["seq"], event.get("event") == "ok") for event in quoted if "seq" in event),
-        tuple(event["round"] for event in (*quoted, *votes) if isinstance(event.get("round"), int)),
-        tuple(vote["mono"] for vote in votes if "mono" in vote),
-    )
+def locate_violations(recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> list[Violation]:
+    """The violations of a whole run at their rounds, without drawing it."""
+    picture = Timeline(rounds=list(filter(None, map(spell_of, recording.traces.values()))))
+    mark(picture, recording, verdict, file)
+    return picture.violations
 
 
-def _event(text: str) -> Mapping[str, Any]:
-    """Parse a quoted line, which may be truncated."""
-    try:
-        event = json.loads(text)
-    except ValueError:
-        return {}
-    return event if isinstance(event, dict) else {}
+def _lines(example: Mapping[str, Any]) -> list[int]:
+    """The lines of the file that a counterexample quotes."""
+    return [place["line"] for place in example.get("places") or () if place.get("line") and not place.get("source")]
 
 
-def _offsets_of(file: Iterable[bytes], failed: Iterable[Failure]) -> dict[int, int]:
-    """Map the quoted lines of the file to the offsets at which their rounds begin."""
-    lines = {line for failure in failed for line in failure.lines}
-    out: dict[int, int] = {}
+def _rounds_of_lines(lines: set[int], recording: Recording, file: Iterable[bytes]) -> dict[int, int | None]:
+    numbers, out = recording.rounds_by_offset, dict[int, int | None]()
     for round_ in rounds_in(file if lines else ()):
-        out |= {line: round_.start for line in lines if round_.first <= line <= (round_.last or line)}
+        out |= {line: numbers.get(round_.start) for line in lines if round_.first <= line <= (round_.last or line)}
         if len(out) == len(lines):
             break
     return out
 
 
-def mark(picture: Timeline, recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
-    """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it."""
-    failed = failures(verdict)
-    offsets = _offsets_of(file, failed)
-    starts = recording.rounds_by_offset
-    spells = {spell.round: spell for spell in picture.rounds}
-    for failure in failed:
-        shown = [spells[index] for index in dict.fromkeys(_rounds(failure, recording, offsets, starts)) if index in spells]
-        times = [] if shown else [t - picture.zero for t in _times(failure, recording)]
-        for spell in shown:
-            picture.violations.append(Violation(failure.rule, spell.start, spell.end, spell.round, failure.text))
-        for t in (t for t in times[:1] if 0 <= t <= picture.end):
-            picture.violations.append(Violation(failure.rule, t, t, None, failure.text))
-        if not shown and not times:
-            where = "outside this diagram"
-            picture.notes.append(f"verify found a violation of {failure.rule} {where}: {failure.text}")
-    picture.violations.sort(key=lambda violation: violation.start)
-
-
-def _rounds(failure: Failure, recording: Recording, offsets: Mapping[int, int], starts: Mapping[int, int]) -> Iterator[int]:
-    yield from (starts[offsets[line]] for line in failure.lines if offsets.get(line) in starts)
-    yield from failure.rounds
-    for session, seq, _ in failure.messages:
-        sent = recording.sent.get((session, seq))
-        if sent is not None and sent.round is not None:
-            yield sent.round
-
-
-def _times(failure: Failure, recording: Recording) -> Iterator[int]:
-    """The times of the messages and votes that a counterexample quotes."""
-    for session, seq, is_acked in failure.messages:
-        sent = recording.sent.get((session, seq))
-        if sent is not None:
-            yield sent.answered if is_acked and sent.answered is not None else sent.invoked
-    yield from failure.times
+def _clues(example: Mapping[str, Any], recording: Recording) -> tuple[list[int | None], list[int]]:
+    """The rounds and the times of the votes and messages that a counterexample quotes."""
+    quoted = [json_object(place["text"]) for place in example.get("places") or () if place.get("source")]
+    votes, times = example.get("votes") or (), []
+    rounds = [event["round"] for event in (*quoted, *votes) if isinstance(event.get("round"), int)]
+    for event in quoted:
+        if sent := recording.sent.get((str(event.get("session")), event.get("seq", 0))):
+            rounds.append(sent.round)
+            times.append(sent.answered if event.get("event") == "ok" and sent.answered is not None else sent.invoked)
+    return rounds, [*times, *(vote["mono"] for vote in votes if "mono" in vote)]
