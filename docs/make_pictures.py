@@ -31,7 +31,7 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
-from votesync_cli.commands.top import Live
+from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
 from votesync_cli.views.live.cluster import Nodes, TopApp
@@ -112,7 +112,7 @@ async def top() -> None:
     quietly("up", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
     common = Common()
     with open_project(common) as (engine, project):
-        app = TopApp(Live(common, engine, project, 0.5))
+        app = TopApp(ClusterControls(common, engine, project, 0.5))
         app.ansi_theme_dark = THEME
         async with app.run_test(size=(100, 30), notifications=True) as pilot:
             while (board := app.board) is None or board.leader is None or len(board.rounds) < 100:

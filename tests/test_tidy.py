@@ -49,7 +49,7 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/chaos/plan": {"random"},  # a generator made from the seed, never the global one
     "votesync_cli/insight/timeline/page": {"base64"},  # the digests of a content policy
     "votesync_cli/live/guard": {"hmac"},  # compares secrets
-    "votesync_cli/insight/report/page": {"base64", "jinja2", "markupsafe"},  # text into a template
+    "votesync_cli/insight/report/page": {"jinja2", "markupsafe"},  # text into a template
     "votesync_cli/lab/grade/card": {"shlex", "xml.etree"},  # a command to paste, and JUnit's format
     "votesync_cli/lab/grade/scenarios": {"string"},  # templates
     "votesync_cli/votes/events": {"msgspec"},  # a parser is pure

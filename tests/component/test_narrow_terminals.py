@@ -18,7 +18,7 @@ from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.snapshot import Board, Meter, board
 from votesync_cli.result import Answer, Result
 from votesync_cli.views.page import show
-from votesync_cli.views.tail import TailOutput
+from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import console
 from votesync_cli.views.top import watch
 from votesync_cli.votes.rounds import RoundView
@@ -76,7 +76,7 @@ def test_in_a_pipe_the_table_of_rounds_is_as_wide_as_columns_says(
 ) -> None:
     monkeypatch.setenv("COLUMNS", columns)
     stream = io.StringIO()
-    output = TailOutput(console(stream, color=False), range(5), frozenset())
+    output = TailTable(console(stream, color=False), range(5), frozenset())
     output.items([RoundView(number, "aa", "written", 1, 0, 0.0, 1, 0, 60) for number in range(3)])
     assert widest / 2 < max(map(len, stream.getvalue().splitlines())) <= widest
 

@@ -16,11 +16,11 @@ from node_runtime.protocol.votelog import encode
 from tests.component.memory_engine import MemoryEngine
 from tests.unit.votelog_maker import LogMaker
 from tests.waiting import LIMIT, eventually, run
-from votesync_cli.commands.top import Live
+from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import LogLine, Observed
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.views.live.cluster import TopApp
 from votesync_cli.views.live.reading import Lines
 
@@ -107,7 +107,7 @@ def drive(lab: Voting, project: ComposeProject, test: Test, size: tuple[int, int
     """Open the app on a terminal of this size, wait for the first votes, and run a test."""
 
     async def session() -> None:
-        app = Told(Live(Common(file=project.file), lab, project, 0.1))
+        app = Told(ClusterControls(Common(file=project.file), lab, project, 0.1))
         async with app.run_test(size=size, notifications=True) as pilot:
             seen = Seen(app, pilot)
             await seen.sees("leader", "writers")

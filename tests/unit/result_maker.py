@@ -13,9 +13,9 @@ from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.engines.base import NodeStatus, Observed
 from votesync_cli.engines.plan import Operation
-from votesync_cli.insight.bench import BenchResult
+from votesync_cli.insight.bench import bench_result
 from votesync_cli.insight.numbers import Spread
-from votesync_cli.insight.snapshot import Meter, WhoResult, board
+from votesync_cli.insight.snapshot import Meter, board, who_writes
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
@@ -108,11 +108,11 @@ def _kept(day: int, *, latest: bool) -> Listed:
     return Listed(run, "PASS" if latest else "", 4_200_000, latest)
 
 
-def _who() -> WhoResult:
+def _who() -> Answer:
     holder = {"round": 41, "turn": 2, "writer": 0, "attempt": 1}
     leads = {"role": "leader", "term": 3, "holder": holder, "waiting": [2, 1]}
     nodes = _status(0, queue=3), _status(1, queue=0, **leads), _status(2, queue=1200)
-    return WhoResult(board("lab", nodes, Meter(), 0.0))
+    return who_writes(board("lab", nodes, Meter(), 0.0))
 
 
 def comparison() -> Comparison:
@@ -212,7 +212,7 @@ def results() -> dict[str, Result]:
             Path(".votesync/chaos/run-7"),
         ),
         "chaos_plan": Answer(("Seed 7: 5 faults.", schedule(draw(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []),
-        "bench": BenchResult("lab", 5, "turns", BENCH),
+        "bench": bench_result("lab", 5, "turns", BENCH),
         "runs": run_listing(".votesync/runs", (_kept(24, latest=False), _kept(25, latest=True))),
         "runs_show": details(
             _kept(24, latest=False),

@@ -13,7 +13,7 @@ from votesync_cli.commands.tail import _events, _last
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import point_in_time
 from votesync_cli.views.follow import LastRounds
-from votesync_cli.views.tail import TailOutput
+from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import console
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item, RoundView
@@ -63,7 +63,7 @@ def test_the_past_can_be_shown_completely_or_not_at_all() -> None:
 
 def printed(nodes: int, *batches: list[Item], asked: frozenset[str] = frozenset()) -> str:
     stream = io.StringIO()
-    output = TailOutput(console(stream, color=False), range(nodes), asked, UTC)
+    output = TailTable(console(stream, color=False), range(nodes), asked, UTC)
     for batch in batches:
         output.items(batch)
     return stream.getvalue()

@@ -15,7 +15,8 @@ from tests.unit import snapshot
 from tests.unit.votelog_maker import EPOCH, LogMaker
 from tests.unit.votes_reading import happening
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, WhoResult, board
+from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, board, who_writes
+from votesync_cli.result import Answer
 from votesync_cli.views.page import text as text_of
 from votesync_cli.views.top import changes, lines, spoken
 from votesync_cli.votes.events import Gathered, TurnView
@@ -70,8 +71,8 @@ def rates(meter: Meter, now: float) -> tuple[float, float]:
     return shown.rounds_s, shown.messages_s
 
 
-def who(nodes: tuple[NodeStatus, ...], meter: Meter) -> WhoResult:
-    return WhoResult(board("demo", nodes, meter, EPOCH))
+def who(nodes: tuple[NodeStatus, ...], meter: Meter) -> Answer:
+    return who_writes(board("demo", nodes, meter, EPOCH))
 
 
 def test_rates_cover_the_last_seconds() -> None:
@@ -116,7 +117,7 @@ def test_the_leader_is_the_healthy_one_of_the_highest_term() -> None:
     nodes = (leads(0, term=2), leads(1, term=3), leads(2, term=4, healthy=False))
     joined = board("demo", nodes, Meter(), EPOCH)
     assert (joined.leader, joined.term) == (1, 3)
-    assert who((status(0), status(1), status(2)), Meter()).board.leader is None
+    assert who((status(0), status(1), status(2)), Meter()).rows[0]["leader"] is None
 
 
 def test_lag_is_reported_by_the_leader() -> None:

@@ -14,7 +14,7 @@ from tests.unit import snapshot
 from tests.unit.votelog_maker import LogMaker
 from tests.unit.votes_reading import happening
 from votesync_cli.views.rounds import RoundTable, Sentences
-from votesync_cli.views.tail import TailOutput
+from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import PIPED, WHOLE
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item, RoundView
@@ -48,7 +48,7 @@ def story(nodes: int = 5) -> list[Item]:
 
 def shown(items: Sequence[Item], width: int = WHOLE, nodes: int = 5, *, plain: bool = False) -> str:
     stream = io.StringIO()
-    output = TailOutput(Console(file=stream, width=width, color_system=None), range(nodes), frozenset(), UTC, plain=plain)
+    output = TailTable(Console(file=stream, width=width, color_system=None), range(nodes), frozenset(), UTC, plain=plain)
     output.items(items)
     return stream.getvalue()
 

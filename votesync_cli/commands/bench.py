@@ -9,20 +9,17 @@ from __future__ import annotations
 import contextlib
 import secrets
 import sys
-import threading
-import time
-from collections.abc import Iterator
 from typing import Annotated
 
 import typer
 
 from votesync_cli.common import Common
-from votesync_cli.engines import choice
-from votesync_cli.engines.context import open_project, running_nodes
+from votesync_cli.engines.context import is_elsewhere, open_project, running_nodes
 from votesync_cli.flags import duration
-from votesync_cli.insight.bench import BenchResult, FileMeter, LoadPlan, report_of
+from votesync_cli.insight.bench import LoadPlan, bench_result, report_of
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.result import Answer
 
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]
 InFlightOption = Annotated[int, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per session.")]
@@ -32,9 +29,7 @@ HistoryOption = Annotated[
     bool, typer.Option("--history/--no-history", help="Keep a history, so that `votesync verify` can check the messages.")
 ]
 
-REDRAW = 0.5  # seconds
 SLACK = 30.0  # seconds for the start and the end of the load
-PIECE = 4 * 1024 * 1024  # bytes read at once
 
 
 def bench(
@@ -44,7 +39,7 @@ def bench(
     size: SizeOption = 16,
     for_: ForOption = 10.0,
     history: HistoryOption = True,
-) -> BenchResult:
+) -> Answer:
     """Measure how many messages per second the running cluster acknowledges, and how fast.
 
     The messages stay in output.txt, in sessions named bench-… The exit code is 1 if the fate of any is unknown.
@@ -61,36 +56,13 @@ def bench(
         with _watched(project, plan.seconds, common):
             done = engine.run(project, nodes[0].name, words, b"", plan.seconds + SLACK)
     report = report_of(done.code, done.stdout, done.stderr)
-    return BenchResult(project.name, len(nodes), nodes[0].environment.get("WRITER", "turns"), report)
+    return bench_result(project.name, len(nodes), nodes[0].environment.get("WRITER", "turns"), report)
 
 
-@contextlib.contextmanager
-def _watched(project: ComposeProject, seconds: float, common: Common) -> Iterator[None]:
-    """On a terminal, show how fast the shared file grows while the block runs."""
-    is_elsewhere = choice.noted_engine(project) in choice.ELSEWHERE  # then nothing grows here
-    if common.json or not common.redraw or not sys.stderr.isatty() or is_elsewhere:
-        yield
-        return
+def _watched(project: ComposeProject, seconds: float, common: Common) -> contextlib.AbstractContextManager[object]:
+    """On a terminal, show how fast the shared file grows while the block runs, if it is on this machine."""
+    if common.json or not common.redraw or not sys.stderr.isatty() or is_elsewhere(common, project):
+        return contextlib.nullcontext()
     from votesync_cli.views.bench import live_table
 
-    over, file = threading.Event(), project.output
-    start = file.stat().st_size if file.exists() else 0
-    with live_table(seconds, color=common.color) as show:
-
-        def watch() -> None:
-            meter, began, place = FileMeter([node.id for node in project.nodes]), time.monotonic(), start
-            while not over.wait(REDRAW):
-                with contextlib.suppress(OSError), file.open("rb") as stream:
-                    stream.seek(place)
-                    while piece := stream.read(PIECE):
-                        meter.feed(piece)
-                        place += len(piece)
-                show(meter.look(time.monotonic() - began))
-
-        thread = threading.Thread(target=watch, name="bench")
-        thread.start()
-        try:
-            yield
-        finally:
-            over.set()
-            thread.join()
+    return live_table(project, seconds, color=common.color)

@@ -17,8 +17,9 @@ from votesync_cli.engines.context import is_elsewhere, joined, open_engine, read
 from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.flags import point_in_time
+from votesync_cli.jsonlines import pick
 from votesync_cli.progress import say
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 
 PIECE = 1024 * 1024
 
@@ -73,13 +74,7 @@ def _entries(pieces: Iterator[bytes]) -> Iterator[Entry]:
 
 
 def _row(entry: Entry) -> str:
-    facts = {
-        "text": entry.text,
-        "session": entry.session,
-        "time": entry.time.isoformat(),
-        "node": entry.node,
-        "offset": entry.offset,
-    }
+    facts = pick(entry, "text", "session") | {"time": entry.time.isoformat()} | pick(entry, "node", "offset")
     return json.dumps(facts, ensure_ascii=False)
 
 

@@ -29,7 +29,7 @@ from votesync_cli.runs.case import Case
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import run_or_project
 from votesync_cli.runs.logs import LogFiles
-from votesync_cli.views.follow import JsonOutput, LastRounds, Show, TailOutput, follow_logs, read_all
+from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs, read_all
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -100,8 +100,7 @@ def _live(
     names, ids = [node.service for node in nodes], [node.node for node in nodes]
     if project.links is not None and not any(decode(line) for name in names for line in last_lines(engine, project, name)):
         return _plain(common, engine.logs(project, project.vote_loggers, follow=follow, since=selection.since))
-    stream = VoteStream(ids)
-    show = Show(stream, selection, _output(common, ids, selection), _past(keep, selection))
+    show = _show(common, ids, selection, keep)
     since = selection.since or 0.0
     if keep is not None and not selection.nodes and (not selection.events or ROUND in selection.events):
         since = max(since, start_of_last_rounds(engine, project, _reach(keep)))
@@ -110,7 +109,7 @@ def _live(
         return read_all(lines, show, lambda last: _written_by_now(engine, project, last))
     for node in nodes:
         if node.state != "running":
-            stream.hush(node.node)
+            show.stream.hush(node.node)
     sampler = Sampler(floor=0 if keep is None else max(0, _written(nodes) - _reach(keep)))
     if common.json:
         return follow_logs(lines, show, sampler, sample=False)
@@ -148,11 +147,6 @@ def _written_by_now(engine: Engine, project: ComposeProject, last: int) -> int:
         time.sleep(POLL)
 
 
-def _past(keep: int | None, selection: Selection) -> LastRounds:
-    """The last rounds; where only other events are asked for, the last of those."""
-    return LastRounds(keep, RoundView if not selection.events or ROUND in selection.events else Happening)
-
-
 def _reach(keep: int) -> int:
     """How many rounds to read so that the last `keep` are complete, even if some of them are not shown."""
     return 2 * keep + 64
@@ -173,8 +167,7 @@ def _replay(
     selection = Selection(
         frozenset(_node_of(name, nodes) for name in names), events, point_in_time(since, end) if since else None
     )
-    show = Show(VoteStream(nodes), selection, _output(common, nodes, selection), _past(keep, selection))
-    return read_all(case.logs.by_time(selection.since), show)
+    return read_all(case.logs.by_time(selection.since), _show(common, nodes, selection, keep))
 
 
 def _node_of(text: str, nodes: Sequence[int]) -> int:
@@ -189,12 +182,15 @@ def _node_of(text: str, nodes: Sequence[int]) -> int:
     return node
 
 
-def _output(common: Common, nodes: Sequence[int], selection: Selection) -> TailOutput:
+def _show(common: Common, nodes: Sequence[int], selection: Selection, keep: int | None) -> Show:
+    """It starts with the last `keep` rounds; where only other events are asked for, with the last of those."""
+    past = LastRounds(keep, RoundView if not selection.events or ROUND in selection.events else Happening)
     if common.json:
-        return JsonOutput()
-    from votesync_cli.views.tail import output
+        return Show(VoteStream(nodes), selection, JsonOutput(), past)
+    from votesync_cli.views import tail, terminal
 
-    return output(common, tuple(nodes), selection.events)
+    paper = terminal.console(sys.stdout, color=common.color, plain=common.plain)
+    return Show(VoteStream(nodes), selection, tail.TailTable(paper, nodes, selection.events, plain=common.plain), past)
 
 
 def _events(names: Iterable[str]) -> frozenset[str]:

@@ -1,23 +1,24 @@
 """Explains why a block is where it is: its way from the client to the acknowledgement, step by step. Pure.
 
 Every step is based on the vote logs or the client histories; `missing` names what they do not show. Times are on the axis of
-`recorded`.
+the `Recording`.
 """
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced
-from votesync_cli.result import Part, Quote, Table
+from votesync_cli.jsonlines import pick
+from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.votes.blocks import Block, FileRound
 from votesync_cli.votes.events import AboutRound, Event, Leader, Timeout
 from votesync_cli.votes.recording import Recording, Sent
 from votesync_cli.votes.rounds import Proposal, RoundTrace
-from votesync_cli.votes.text import duration, some
+from votesync_cli.votes.text import duration
 from votesync_cli.votes.wording import past, phrase
 
 STEPS = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
@@ -99,18 +100,9 @@ class Explanation:
         yield {
             "question": self.question,
             "round": self.round,
-            "block": _block_json(block),
-            "message": _message_json(self.message, zero),
-            "file": None
-            if place is None
-            else {
-                "first_line": place.first,
-                "last_line": place.last,
-                "start": place.start,
-                "end": place.end,
-                "blocks": len(place.blocks),
-                "position": place.blocks.index(block) + 1 if block else None,
-            },
+            "block": block and pick(block, "line", "offset", "node", "session", "time", "text", "number"),
+            "message": self.message and _message_json(self.message, zero),
+            "file": place and _file_json(place),
             "ballots": [_ballot_json(trace, proposal, zero) for proposal in proposals if trace],
             "turns": [_held_json(held, zero) for held in (holds(trace) if trace else [])],
             "steps": [
@@ -130,7 +122,7 @@ def build_explanation(
     """Compose the answer."""
     hold = _hold_of(trace, place.block if place else None) if trace else None
     steps = sorted([*_client_steps(message), *(_round_steps(trace, hold) if trace else [])], key=lambda step: step.t)
-    every = sorted([*steps, *_between(recording, steps, trace)], key=lambda step: (step.t, STEPS.index(step.kind)))
+    every = sorted([*steps, *_between(recording, steps)], key=lambda step: (step.t, STEPS.index(step.kind)))
     spent = tuple(_waits(message, trace, hold, [e for e in recording.events if isinstance(e, Leader | Timeout)]))
     index = trace.round if trace else message.round if message else None
     why = [*_why_there(index, place, message), *(_why_then(trace, hold, place) if trace else ()), *_longest(spent)]
@@ -188,7 +180,7 @@ def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep
 
 def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedStep]:
     if (start := proposed_at(proposal)) is not None:
-        of = f" with {some(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
+        of = f" with {plural(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
         yield ExplainedStep(start, "proposed", proposal.leader, f"node {proposal.leader} proposed round {trace.round}{of}")
     for cast in casts(trace, proposal):
         if cast.t is not None:
@@ -216,7 +208,7 @@ def _voted(cast: Cast, proposal: Proposal) -> str:
     return f"node {cast.node}{own} voted {word}{disk}{late}{needless}"
 
 
-def _between(recording: Recording, steps: Sequence[ExplainedStep], trace: RoundTrace | None) -> Iterator[ExplainedStep]:
+def _between(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[ExplainedStep]:
     """Elections, lost nodes and faults that may have delayed the round."""
     if not steps:
         return
@@ -322,7 +314,7 @@ def _why_then(trace: RoundTrace, hold: Held | None, place: FileRound | None) -> 
 def _in_vain(trace: RoundTrace) -> str:
     """Why a round was never decided."""
     (proposal, *_) = replaced(trace)
-    held = f" with {some(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
+    held = f" with {plural(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
     return (
         f"Node {proposal.leader} proposed it{held} in term {proposal.term}, but lost the lead before a majority had it. "
         f"The next leader began its term in its place, and its messages had to wait for another round."
@@ -362,7 +354,7 @@ def _why_there(index: int | None, place: FileRound | None, message: Sent | None)
     lines = f"lines {place.first} to {place.last}" if place.last else f"from line {place.first}, not closed yet"
     block, many = place.block, len(place.blocks)
     if block is None:
-        has = f"{some(many, 'block')} ({lines}, from byte {place.start:,})"
+        has = f"{plural(many, 'block')} ({lines}, from byte {place.start:,})"
         ends = f"Line {place.last} is the end of {named}, which" if place.is_separator else f"{named[0].upper()}{named[1:]}"
         yield f"{ends} has {has}."
         return
@@ -402,18 +394,14 @@ def _missing(recording: Recording, trace: RoundTrace | None, message: Sent | Non
 # --- JSON ---
 
 
-def _block_json(block: Block | None) -> dict[str, Any] | None:
-    return {name: value for name, value in asdict(block).items() if name != "body"} if block else None
+def _file_json(place: FileRound) -> dict[str, Any]:
+    blocks = {"blocks": len(place.blocks), "position": place.blocks.index(place.block) + 1 if place.block else None}
+    return {"first_line": place.first, "last_line": place.last} | pick(place, "start", "end") | blocks
 
 
-def _message_json(message: Sent | None, zero: int) -> dict[str, Any] | None:
-    if message is None:
-        return None
+def _message_json(message: Sent, zero: int) -> dict[str, Any]:
     return {
-        "session": message.session,
-        "seq": message.seq,
-        "time": message.time,
-        "text": message.text,
+        **pick(message, "session", "seq", "time", "text"),
         "sent": [{"us": t - zero, "node": node} for t, node in message.tries],
         "outcome": message.outcome or None,
         "answered_us": None if message.answered is None else message.answered - zero,
@@ -426,9 +414,7 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, 
 
     ballot, decided = proposal.ballot, proposal.decided
     return {
-        "term": proposal.term,
-        "leader": proposal.leader,
-        "digest": proposal.digest,
+        **pick(proposal, "term", "leader", "digest"),
         "us": at(proposed_at(proposal)),
         "count": ballot.count if ballot else None,
         "decided": proposal is trace.winner and decided is not None,
@@ -449,9 +435,7 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, 
 
 def _held_json(held: Held, zero: int) -> dict[str, Any]:
     return {
-        "turn": held.turn,
-        "upto": held.upto,
-        "writer": held.writer,
+        **pick(held, "turn", "upto", "writer"),
         "from": held.giver,
         "attempt": held.grant.attempt,
         "start_us": held.start - zero,

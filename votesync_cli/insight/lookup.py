@@ -42,13 +42,7 @@ def explain_message(what: str, message: tuple[str, int], recording: Recording, f
             f"Message {message[1]} of client {message[0]} is neither in the file nor in a history.",
             f"Sessions with a history: {', '.join(recording.sessions[:8]) or 'none'}.",
         )
-    trace = (
-        _trace_at(recording, place)
-        if place is not None
-        else recording.traces.get(sent.round or -1)
-        if sent is not None
-        else None
-    )
+    trace = _trace_at(recording, place) if place else recording.traces.get((sent and sent.round) or -1)
     return build_explanation(what, recording, trace, place, sent)
 
 

@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.numbers import Spread, spread
+from votesync_cli.jsonlines import pick
+from votesync_cli.result import Answer
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.faults import FaultRule
 from votesync_cli.votes.rounds import Item, RoundView, VoteView
@@ -93,20 +95,8 @@ class NodeLine:
     def to_json(self) -> dict[str, Any]:
         """The node without its links, which the board has, and without `written`, of which it has the greatest."""
         vote = None if self.vote is None else {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
-        return {
-            "node": self.node,
-            "service": self.service,
-            "state": self.state,
-            "role": self.role,
-            "term": self.term,
-            "leader": self.leader,
-            "vote": vote,
-            "queue": self.queue,
-            "lag": self.lag,
-            "last": self.last,
-            "healthy": self.healthy,
-            "why": self.why,
-        }
+        own = pick(self, "node", "service", "state", "role", "term", "leader")
+        return own | {"vote": vote} | pick(self, "queue", "lag", "last", "healthy", "why")
 
 
 class CurrentTurn(NamedTuple):
@@ -179,13 +169,7 @@ class Board:
         """One object."""
         quorum = self.quorum[1:] if self.quorum else (None, None, None)
         yield {
-            "project": self.project,
-            "ts": self.ts,
-            "term": self.term,
-            "leader": self.leader,
-            "round": self.round,
-            "written": self.written,
-            "healthy": self.healthy,
+            **pick(self, "project", "ts", "term", "leader", "round", "written", "healthy"),
             **self.turn_json(),
             "rounds_s": round(self.rounds_s, 2),
             "messages_s": round(self.messages_s, 2),
@@ -199,49 +183,30 @@ class Board:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class WhoResult:
-    """The current writer, the next ones, and the messages that are waiting."""
+def who_writes(board: Board) -> Answer:
+    """The writer, its successors or predecessors, and the waiting messages. The exit code is 1 if there is no leader."""
+    last, waiting = board.last_written, " then ".join(map(str, board.waiting))
+    lines = [_writer(board)]
+    if board.turn is not None:
+        lines.append(f"Waiting for their turns, in order: {waiting}." if waiting else "It is the last turn of this round.")
+    elif last is not None:
+        lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
+    queues = {str(node.node): node.queue for node in board.nodes if node.queue is not None}
+    queued = ", ".join(f"{many:,} at node {node}" for node, many in queues.items() if many)
+    lines.append(f"Messages not written yet: {queued}." if queued else "No messages are waiting.")
+    row = pick(board, "project", "term", "leader") | board.turn_json() | {"queues": queues}
+    return Answer(lines, [row], 0 if board.leader is not None else 1)
 
-    board: Board
 
-    @property
-    def exit_code(self) -> int:
-        """1 if there is no leader."""
-        return 0 if self.board.leader is not None else 1
-
-    @property
-    def queues(self) -> dict[int, int]:
-        """How many messages are waiting at each node that answered."""
-        return {node.node: node.queue for node in self.board.nodes if node.queue is not None}
-
-    @property
-    def page(self) -> list[str]:
-        """The writer, its successors or predecessors, and the waiting messages."""
-        last, waiting = self.board.last_written, " then ".join(map(str, self.board.waiting))
-        lines = [self._writer()]
-        if self.board.turn is not None:
-            lines.append(f"Waiting for their turns, in order: {waiting}." if waiting else "It is the last turn of this round.")
-        elif last is not None:
-            lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
-        queued = ", ".join(f"{many:,} at node {node}" for node, many in self.queues.items() if many)
-        return [*lines, f"Messages not written yet: {queued}." if queued else "No messages are waiting."]
-
-    def _writer(self) -> str:
-        turn, leads = self.board.turn, f"(node {self.board.leader} leads term {self.board.term})"
-        if self.board.leader is None:
-            return "No node may write: no reachable node leads a majority."
-        if turn is None:
-            return f"No node is writing: everything that was decided is in the file {leads}."
-        many = f" {turn.attempt} times" if turn.attempt > 1 else ""
-        again = f", granted again{many}" if turn.attempt else ""
-        return f"Node {turn.writer} may write: turn {turn.turn} of round {turn.round}{again} {leads}."
-
-    def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object."""
-        turn, board = self.board.turn_json(), self.board
-        queues = {"queues": {str(node): many for node, many in self.queues.items()}, "last_written": turn.pop("last_written")}
-        yield {"project": board.project, "term": board.term, "leader": board.leader, **turn, **queues}
+def _writer(board: Board) -> str:
+    turn, leads = board.turn, f"(node {board.leader} leads term {board.term})"
+    if board.leader is None:
+        return "No node may write: no reachable node leads a majority."
+    if turn is None:
+        return f"No node is writing: everything that was decided is in the file {leads}."
+    many = f" {turn.attempt} times" if turn.attempt > 1 else ""
+    again = f", granted again{many}" if turn.attempt else ""
+    return f"Node {turn.writer} may write: turn {turn.turn} of round {turn.round}{again} {leads}."
 
 
 def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float, quiet: str = "") -> Board:

@@ -13,6 +13,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from node_runtime import platform
@@ -96,17 +97,17 @@ class LastRounds:
             self._rounds -= isinstance(self._kept.popleft(), self._counted)
 
 
+@dataclass
 class Show:
     """From log lines to what is printed."""
 
-    def __init__(self, stream: VoteStream, selection: Selection, output: TailOutput, past: LastRounds) -> None:
-        self.stream = stream
-        self.selection = selection
-        self.output = output
-        self.past = past
-        self.began = time.time()
-        self.is_empty = True
-        self.rounds = 0
+    stream: VoteStream
+    selection: Selection
+    output: TailOutput
+    past: LastRounds
+    began: float = field(default_factory=time.time)
+    is_empty: bool = True
+    rounds: int = 0
 
     def print(self, items: Iterable[Item]) -> None:
         """Print what is wanted of these."""
@@ -114,31 +115,13 @@ class Show:
 
     def end_past(self) -> None:
         """Print what was kept of the past, if that is not done."""
-        if not self.past.over:
-            self._put(self.past.end())
+        self._put(self.past.end())
 
     def _put(self, items: Sequence[Item]) -> None:
         if items:
             self.is_empty = False
             self.rounds += sum(isinstance(item, RoundView) for item in items)
             self.output.items(items)
-
-
-class Silence:
-    """Says why nothing comes, once after each last round. `why` is empty where there is no reason."""
-
-    def __init__(self, why: Callable[[], str]) -> None:
-        self._why = why
-        self._asked = 0.0
-        self._explained_at = -1
-
-    def look(self, show: Show, heard: float, now: float) -> None:
-        """Ask for the reason if nothing was `heard` for a while."""
-        if now - max(heard, self._asked) > QUIET and show.past.over and show.rounds != self._explained_at:
-            self._asked = now
-            if why := self._why():
-                self._explained_at = show.rounds
-                say(why)
 
 
 def read_all(lines: Iterator[LogLine], show: Show, written: Callable[[int], int] | None = None) -> int:
@@ -179,8 +162,7 @@ def follow_logs(
     reader = LogThread(lines, sampler)
     reader.start()
     heard = announced = time.monotonic()
-    silence = Silence(why_quiet)
-    ended = False
+    asked, explained_at, ended = 0.0, -1, False
     while not ended:
         try:
             for line in reader.lines(REDRAW):
@@ -195,7 +177,11 @@ def follow_logs(
         if sample and show.past.over and (sampler.look(now) or (sampler.every > 1 and now - announced > SAY_AGAIN)):
             announced = now
             show.output.sampled(sampler)
-        silence.look(show, heard, now)
+        if now - max(heard, asked) > QUIET and show.past.over and show.rounds != explained_at:  # once after each last round
+            asked = now
+            if why := why_quiet():
+                explained_at = show.rounds
+                say(why)
         if reader_is_gone(sys.stdout):
             raise BrokenPipeError
     return 0

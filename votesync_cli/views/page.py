@@ -14,13 +14,13 @@ from rich.console import Console
 from rich.table import Table as Grid
 from rich.text import Text
 
+from votesync_cli.common import Common
 from votesync_cli.result import File, Part, Quote, Table
-from votesync_cli.views.terminal import WHOLE, Look, console, print_lines
-from votesync_cli.votes.text import spoken
+from votesync_cli.views.terminal import WHOLE, console, print_lines
+from votesync_cli.votes.text import BARS, spoken
 
 BAR, LEAST_BAR = 40, 6  # columns of the longest bar, and where there is little room
 LEAST_TEXT = 24  # columns that a last column of sentences needs to be readable
-BARS = "▁▂▃▄▅▆▇█"
 STYLE_OF = {
     **dict.fromkeys(("healthy", "leader", "ok", "PASS", "decided", "written"), "good"),
     **dict.fromkeys(("unhealthy", "dead", "exited", "unreachable", "recovering", "candidate", "stalled", "replaced"), "bad"),
@@ -29,7 +29,7 @@ STYLE_OF = {
 }
 
 
-def show(result: Any, look: Look, stream: TextIO | None = None) -> None:
+def show(result: Any, look: Common, stream: TextIO | None = None) -> None:
     """Print a result in the requested form. A diagram names the module of `views` that draws it.
 
     Raises: BrokenPipeError where nobody reads any more.

@@ -11,10 +11,11 @@ from collections.abc import Callable, Sequence
 from datetime import tzinfo
 from typing import Literal, NamedTuple
 
+from votesync_cli.result import plural
 from votesync_cli.views.terminal import WHOLE
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import KINDS, RoundView, VoteView
-from votesync_cli.votes.text import clock, count, duration, listed, some, spoken
+from votesync_cli.votes.text import clock, count, duration, nodes_text, spoken
 from votesync_cli.votes.wording import fold, mood, sentence
 
 MARKS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
@@ -197,8 +198,6 @@ def endings(view: RoundView) -> list[str]:
 class Sentences:
     """The same in words, one line per round or event."""
 
-    width = WHOLE
-
     def __init__(self, zone: tzinfo | None = None) -> None:
         self._zone = zone
 
@@ -224,13 +223,16 @@ class Sentences:
 def _proposed(view: RoundView) -> list[str]:
     who = f"node {view.leader} proposed" if view.leader is not None else "proposed"
     gathered = ", ".join(f"{got.many} of node {node}" for node, got in sorted(view.messages.items()))
-    phrases = [f"{who} {some(view.count, 'message')}" + (f" ({gathered})" if gathered else "")]
+    phrases = [
+        f"{who} {'? messages' if view.count is None else plural(view.count, 'message')}"
+        + (f" ({gathered})" if gathered else "")
+    ]
     for kind in KINDS:
         nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
         if kind == "no":
             phrases += [f"no of node {node}, {view.votes[node].reason}" for node in nodes]
         elif nodes:
-            phrases.append(f"{kind} of node{'s' if len(nodes) > 1 else ''} {listed(nodes)}")
+            phrases.append(f"{kind} of {nodes_text(nodes)}")
     return phrases + ([f"majority after {duration(view.quorum_us)}"] if view.quorum_us is not None else [])
 
 
@@ -241,4 +243,4 @@ def _written(view: RoundView) -> list[str]:
         phrases.append(f"written by node {' then node '.join(names)}" + (f" and {view.unlisted} more" if view.unlisted else ""))
     if view.start is not None and view.end is not None:
         phrases.append(f"bytes {view.start:,} to {view.end:,}")
-    return phrases + ([some(view.attempts, "grant")] if view.attempts > 1 else [])
+    return phrases + ([plural(view.attempts, "grant")] if view.attempts > 1 else [])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Sequence
 from datetime import tzinfo
 from typing import Any
@@ -11,19 +10,14 @@ from rich.console import Console
 
 from votesync_cli.views.page import folded
 from votesync_cli.views.rounds import RoundTable, Sentences, Styled
-from votesync_cli.views.terminal import PIPED, WHOLE, Look, console, painted, print_lines
+from votesync_cli.views.terminal import PIPED, WHOLE, painted, print_lines
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.wording import likeness
 
 
-def output(look: Look, nodes: Sequence[int], asked: frozenset[str]) -> TailOutput:
-    """What prints on stdout as it is wanted."""
-    return TailOutput(console(sys.stdout, color=look.color, plain=look.plain), nodes, asked, plain=look.plain)
-
-
-class TailOutput:
+class TailTable:
     """Prints rounds and happenings as they come; happenings that are hardly news only where `asked` names them.
 
     The rows are laid out here and not by `rich.table`, which takes more than a millisecond for each: a kept run has thousands,

@@ -11,7 +11,8 @@ import os
 import re
 import select
 from collections.abc import Iterable
-from typing import Protocol, TextIO
+from functools import partial
+from typing import TextIO
 
 from rich.color import ColorSystem
 from rich.console import Console
@@ -26,23 +27,7 @@ STYLES = {"yes": "cyan", "good": "bold cyan", "late": "yellow", "event": "yellow
 MARKS = re.compile(r"(?P<yes>[✓◆★▪][\w.]*)|(?P<late>[~○][\w.]*)|(?P<no>✗[\w.-]*)|(?P<event>[■█])")
 
 
-class Look(Protocol):
-    """The output options (`Common`)."""
-
-    @property
-    def color(self) -> bool:
-        """Whether in colour."""
-        ...
-
-    @property
-    def plain(self) -> bool:
-        """Whether in words alone."""
-        ...
-
-    @property
-    def redraw(self) -> bool:
-        """Whether what is on the screen may be drawn over."""
-        ...
+verbatim_console = partial(Console, theme=Theme(STYLES), highlight=False, markup=False, emoji=False)
 
 
 def console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
@@ -56,16 +41,8 @@ def console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
     color = color and terminal and platform.understands_escapes(stream)
     columns = os.environ.get("COLUMNS", "")
     wide = int(columns) if columns.isdecimal() and not plain else 0
-    return Console(
-        file=stream,
-        width=None if terminal else wide or WHOLE,
-        force_terminal=terminal,
-        theme=Theme(STYLES),
-        color_system="standard" if color else None,
-        highlight=False,
-        markup=False,
-        emoji=False,
-    )
+    width = None if terminal else wide or WHOLE
+    return verbatim_console(file=stream, width=width, force_terminal=terminal, color_system="standard" if color else None)
 
 
 def print_lines(paper: Console, lines: Iterable[str]) -> None:

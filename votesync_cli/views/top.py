@@ -9,11 +9,12 @@ from datetime import tzinfo
 
 from rich.console import Console
 
+from votesync_cli.common import Common
 from votesync_cli.insight.snapshot import Board, NodeLine
 from votesync_cli.result import Part, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import RoundTable
-from votesync_cli.views.terminal import Look, console, painted, print_lines
+from votesync_cli.views.terminal import console, painted, print_lines
 from votesync_cli.votes.faults import faults_text
 from votesync_cli.votes.text import clock, count, duration, sparkline
 from votesync_cli.votes.wording import fold, sentence
@@ -57,15 +58,11 @@ def _summary(board: Board) -> list[Part]:
 def headline(board: Board) -> list[str]:
     """Who leads, what it achieves, how long votes take, who may write: a line each."""
     p50, p99, most = map(duration, board.quorum[1:] if board.quorum else (0, 0, 0))
-    waited = (
-        f"p50 {p50}, p99 {p99}, at most {most} {sparkline(board.history[-30:])}"
-        if board.quorum
-        else "no votes in the last 10 s"
-    )
+    waited = f"p50 {p50}, p99 {p99}, at most {most} {sparkline(board.history[-30:])}"
     return [
         f"{board.project}: {_leader(board)}, {board.healthy} of {len(board.nodes)} nodes healthy",
         f"{board.rounds_s:,.1f} rounds/s, {board.messages_s:,.1f} messages/s, {count(board.written)} bytes written",
-        f"quorum: {waited}",
+        f"quorum: {waited if board.quorum else 'no votes in the last 10 s'}",
         _writer(board),
         *([f"{board.quiet} {MORE}"] if board.quiet else []),
     ]
@@ -73,7 +70,7 @@ def headline(board: Board) -> list[str]:
 
 def troubles(board: Board) -> list[str]:
     """What is wrong with which node, and the active faults."""
-    sick = [f"{_name(node)}: {node.why or 'not healthy'}" for node in board.nodes if not node.healthy]
+    sick = [f"node {node.node}: {node.why or 'not healthy'}" for node in board.nodes if not node.healthy]
     return [*sick, *(f"fault: {fault}" for fault in faults_text(board.faults))]
 
 
@@ -86,7 +83,7 @@ def _lasting(board: Board) -> Iterator[str]:
     """What stays as it is until something happens."""
     yield _leader(board)
     yield from (
-        f"{_name(node)}: {_role(node)}, {'healthy' if node.healthy else node.why or 'not healthy'}" for node in board.nodes
+        f"node {node.node}: {_role(node)}, {'healthy' if node.healthy else node.why or 'not healthy'}" for node in board.nodes
     )
     faults = faults_text((node, replace(rule, left_ms=None)) for node, rule in board.faults)
     yield from page.words(f"fault: {fault}" for fault in faults or ["none"])
@@ -108,10 +105,6 @@ def _writer(board: Board) -> str:
     return f"writer: none ({'idle' if board.leader is not None else 'no node leads a majority'}){wrote}"
 
 
-def _name(node: NodeLine) -> str:
-    return f"node {node.node}"
-
-
 def _role(node: NodeLine) -> str:
     return node.state if node.state != "running" else node.role if node.role != "-" else "unreachable"
 
@@ -120,9 +113,7 @@ def cells(board: Board, node: NodeLine) -> dict[str, str]:
     """What there is to say of a node, by column; `missed` are the votes that leaders did without in the last rounds."""
     vote = "-" if node.vote is None else f"{node.vote.kind} {node.vote.reason or duration(node.vote.us).strip('-')}".strip()
     missed = sum(many for (_, voter), many in board.missed.items() if voter == node.node)
-    broken = [
-        peer for peer, up in node.links.items() if not up or (node.node, peer) in board.cut or (peer, node.node) in board.cut
-    ]
+    broken = [peer for peer, up in node.links.items() if not up or board.cut & {(node.node, peer), (peer, node.node)}]
     links = f"to {','.join(map(str, broken))}" if broken else "-"
     return {
         "node": str(node.node),
@@ -138,7 +129,7 @@ def cells(board: Board, node: NodeLine) -> dict[str, str]:
     }
 
 
-def watch(boards: Iterable[Board], look: Look) -> None:
+def watch(boards: Iterable[Board], look: Common) -> None:
     """Say what there is, then what has changed, for as long as there are boards."""
     paper, before = console(sys.stdout, color=look.color, plain=look.plain), None
     for board in boards:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from node_runtime.net.faults import INNER_KINDS
+from votesync_cli.jsonlines import pick
 
 _UNITS = {"delay": "ms", "rate": "Mbit/s", "skew": "ms", "fsync": "ms", "drop": "%", "dup": "%", "reorder": "%"}
 
@@ -41,15 +42,8 @@ class FaultRule:
 
     def to_json(self) -> dict[str, Any]:
         """The rule as the node reported it."""
-        return {
-            "id": self.number,
-            "kind": self.kind,
-            "from": list(self.sources),
-            "to": list(self.targets),
-            "amount": self.amount,
-            "jitter": self.jitter,
-            "left_ms": self.left_ms,
-        }
+        links = {"from": list(self.sources), "to": list(self.targets)}
+        return {"id": self.number, "kind": self.kind} | links | pick(self, "amount", "jitter", "left_ms")
 
     @property
     def amount_text(self) -> str:
@@ -94,7 +88,7 @@ def merge_cuts(rules: Sequence[FaultRule]) -> list[FaultRule]:
 
 
 def merged_by_node(rules: Iterable[tuple[int, FaultRule]]) -> Iterator[tuple[int, FaultRule]]:
-    """The (node, rule) pairs of a cluster, with the rules of each node `merge_cuts`."""
+    """The (node, rule) pairs of a cluster, with the cuts of each node merged."""
     by_node: dict[int, list[FaultRule]] = {}
     for node, rule in rules:
         by_node.setdefault(node, []).append(rule)

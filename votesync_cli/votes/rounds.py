@@ -12,8 +12,10 @@ from bisect import insort
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any, ClassVar, Literal, NamedTuple
 
+from votesync_cli.jsonlines import pick
 from votesync_cli.votes.events import (
     AboutRound,
     Ballot,
@@ -144,8 +146,7 @@ class RoundView:
     @property
     def writers(self) -> tuple[int, ...]:
         """The nodes that wrote it, in the order of their turns."""
-        names = [turn.writer for turn in self.turns]
-        return tuple(name for place, name in enumerate(names) if place == 0 or names[place - 1] != name)
+        return tuple(writer for writer, _ in groupby(turn.writer for turn in self.turns))
 
     @property
     def inherited(self) -> bool:
@@ -168,29 +169,13 @@ class RoundView:
         """The row as `tail --json` prints it."""
         return {
             "event": ROUND,
-            "round": self.round,
-            "state": self.state,
-            "term": self.term,
-            "leader": self.leader,
-            "ts": self.ts,
-            "digest": self.digest,
-            "count": self.count,
-            "start": self.start,
-            "end": self.end,
+            **pick(self, "round", "state", "term", "leader", "ts", "digest", "count", "start", "end"),
             "bytes": self.size,
             "messages": {str(node): {"count": g.many, "earliest": g.earliest} for node, g in sorted(self.messages.items())},
             "votes": {str(node): vote.to_json() for node, vote in sorted(self.votes.items())},
-            "quorum_us": self.quorum_us,
-            "written_us": self.written_us,
-            "turns": [
-                {"writer": turn.writer, "owner": turn.owner, "messages": turn.messages, "start": turn.start, "end": turn.end}
-                for turn in self.turns
-            ],
-            "unlisted": self.unlisted,
-            "attempts": self.attempts,
-            "stalls": self.stalls,
-            "finisher": self.finisher,
-            "finished_term": self.finished_term,
+            **pick(self, "quorum_us", "written_us"),
+            "turns": [pick(turn, "writer", "owner", "messages", "start", "end") for turn in self.turns],
+            **pick(self, "unlisted", "attempts", "stalls", "finisher", "finished_term"),
         }
 
 

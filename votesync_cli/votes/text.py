@@ -31,11 +31,6 @@ def count(number: int | None) -> str:
     return "-" if number is None else f"{number:,}"
 
 
-def some(number: int | None, what: str) -> str:
-    """`1 message`, `2,000 messages`."""
-    return f"{'?' if number is None else f'{number:,}'} {what}{'' if number == 1 else 's'}"
-
-
 def listed(nodes: Iterable[int]) -> str:
     """`0, 1 and 2`; many nodes are abbreviated to ranges such as `3 to 8`."""
     ids = list(nodes)

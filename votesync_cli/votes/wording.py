@@ -13,10 +13,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from votesync_cli.result import plural
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
 from votesync_cli.votes.faults import merge_cuts
-from votesync_cli.votes.text import duration, listed, nodes_text, some
+from votesync_cli.votes.text import duration, listed, nodes_text
 
 MOST_WRITERS = 12  # named in a phrase
 
@@ -27,64 +28,46 @@ ALIKE = ("round", "turn", "pre", "peer", "leader", "candidate", "reason", "last"
 _NEUTRAL = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
 
 
+# `e` is the event, `s` the ending of a verb in the singular, and `because` the event's reason, if it has one.
+_PHRASES: dict[type[Event], str] = {
+    events.Start: "starts, rounds up to {e.last} in its journal",
+    events.Stop: "stop{s}{because}",
+    events.PeerUp: "connected to node {e.peer}",
+    events.PeerDown: "lost node {e.peer}{because}",
+    events.Voted: "vote{s} for node {e.candidate}",
+    events.Follow: "follow{s} node {e.leader}",
+    events.StepDown: "steps down{because}",
+    events.Restored: "recovered its journal up to round {e.last}",
+    events.Refused: "rejected input on its {e.port} port{because}",
+    events.Fault: "{e.detail}",
+    events.Heal: "{e.fault} healed",
+    events.Repair: "checked the file up to byte {e.end:,}, rewrote {e.changed:,} bytes",
+    events.FileError: "cannot use the shared file: {e.error}",
+    events.FileRecovered: "can use the shared file again",
+    events.Checkpoint: "made a checkpoint of round {e.last}",
+    events.CheckpointDelayed: "cannot write a checkpoint: {e.error}",
+    events.Compacted: "compacted its journal up to round {e.last}",
+    events.Installed: "caught up to round {e.last} with the checkpoint of node {e.source}",
+    events.Level: "raises the log to level {e.level}: journals may be compacted",
+}
+
+
 def phrase(event: Event, *, many: bool = False) -> str:
     """What happened, without node, time and round. `many` selects the plural."""
     s = "" if many else "s"
+    if template := _PHRASES.get(type(event)):
+        return template.format(e=event, s=s, because=_because(getattr(event, "reason", "")))
     match event:
-        case events.Start():
-            return f"starts, rounds up to {event.last} in its journal"
-        case events.Stop():
-            return f"stop{s}{_because(event.reason)}"
-        case events.PeerUp():
-            return f"connected to node {event.peer}"
-        case events.PeerDown():
-            return f"lost node {event.peer}{_because(event.reason)}"
-        case events.Election(pre=True):
-            return f"start{s} a pre-vote"
         case events.Election():
-            return f"start{s} an election"
-        case events.Voted():
-            return f"vote{s} for node {event.candidate}"
+            return f"start{s} {'a pre-vote' if event.pre else 'an election'}"
         case events.Leader():
             return f"leads, with the votes of {_names(event.votes)}"
-        case events.Follow():
-            return f"follow{s} node {event.leader}"
-        case events.StepDown():
-            return f"steps down{_because(event.reason)}"
-        case events.Restored():
-            return f"recovered its journal up to round {event.last}"
         case events.NoQuorum():
-            return f"no majority: rejected {some(event.waiting, 'waiting message')}"
-        case events.Refused():
-            return f"rejected input on its {event.port} port{_because(event.reason)}"
+            return f"no majority: rejected {plural(event.waiting, 'waiting message')}"
         case events.Dropped():
-            return f"could not write {some(event.count, 'event')} to the vote log"
+            return f"could not write {plural(event.count, 'event')} to the vote log"
         case events.Thinned():
-            return f"{some(event.count, 'older event')} of it were removed from the vote log, which had become too long"
-        case events.Fault():
-            return str(event.detail)
-        case events.Heal():
-            return f"{event.fault} healed"
-    return _about_members(event) or _about_file(event) or _about_checkpoints(event) or _about_round(event)
-
-
-def _about_checkpoints(event: Event) -> str | None:
-    match event:
-        case events.Checkpoint():
-            return f"made a checkpoint of round {event.last}"
-        case events.CheckpointDelayed():
-            return f"cannot write a checkpoint: {event.error}"
-        case events.Compacted():
-            return f"compacted its journal up to round {event.last}"
-        case events.Installed():
-            return f"caught up to round {event.last} with the checkpoint of node {event.source}"
-        case events.Level():
-            return f"raises the log to level {event.level}: journals may be compacted"
-    return None
-
-
-def _about_members(event: Event) -> str | None:
-    match event:
+            return f"{plural(event.count, 'older event')} of it were removed from the vote log, which had become too long"
         case events.Members():
             behind = f"; {nodes_text(event.learners)} will vote after catching up" if event.learners else ""
             return f"proposes a new list of members: {listed(event.voters)}{behind}"
@@ -92,25 +75,14 @@ def _about_members(event: Event) -> str | None:
             return f"hands leadership over to node {event.to}"
         case events.Handover():
             return f"goes on leading, since node {event.to} did not take over"
-    return None
-
-
-def _about_file(event: Event) -> str | None:
-    match event:
-        case events.Repair():
-            return f"checked the file up to byte {event.end:,}, rewrote {event.changed:,} bytes"
-        case events.FileError():
-            return f"cannot use the shared file: {event.error}"
-        case events.FileRecovered():
-            return "can use the shared file again"
-    return None
+    return _about_round(event)
 
 
 def _about_round(event: Event) -> str:
     match event:
         case events.Ballot():
             of = ", ".join(f"{gathered.many} of node {node}" for node, gathered in event.messages.items())
-            return f"proposes {some(event.count, 'message')}" + (f" ({of})" if of else "")
+            return f"proposes {plural(event.count, 'message')}" + (f" ({of})" if of else "")
         case events.Vote(ok=False):
             return f"votes no: {event.reason}"
         case events.Vote():
@@ -162,7 +134,7 @@ def past(event: Event) -> str | None:
         case events.Stop():
             return f"{who} stopped"
         case events.NoQuorum():
-            return f"{who} had no majority and rejected {some(event.waiting, 'waiting message')}"
+            return f"{who} had no majority and rejected {plural(event.waiting, 'waiting message')}"
         case events.Decided():
             return f"{who} had the votes of {len(event.votes)} nodes: round {event.round} was decided"
         case events.Grant():
@@ -262,7 +234,7 @@ def _sentence(folded: Folded, item: Happening) -> str:
         case events.Repair():
             return f"{who} repaired {item.changed:,} bytes of the file, now correct up to byte {item.end:,}"
         case events.NoQuorum():
-            return f"{who} has no majority and rejected {some(item.waiting, 'waiting message')}"
+            return f"{who} has no majority and rejected {plural(item.waiting, 'waiting message')}"
         case events.Refused():
             return f"{who} {phrase(item)} ({item.count} so far)"
         case events.Fault() | events.Heal():

@@ -1,7 +1,7 @@
 """`votesync top` on a real cluster: its leader is killed and started again with a key."""
 
 from tests.waiting import eventually, run
-from votesync_cli.commands.top import Live
+from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.common import Common
 from votesync_cli.views.live.cluster import Nodes, TopApp
 
@@ -14,7 +14,7 @@ def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster):
 
 async def _replace_the_leader(cluster):
     file = cluster.directory / "compose.yml"
-    app = TopApp(Live(Common(file=file), cluster.engine, cluster.project, 0.2))
+    app = TopApp(ClusterControls(Common(file=file), cluster.engine, cluster.project, 0.2))
 
     def leader():
         return app.board.leader if app.board is not None else None

@@ -52,7 +52,7 @@ class Clients:
 
 
 def clients(histories: Histories, base: int | None) -> Clients:
-    """Summarize the histories. `base` is the start of the time axis (`recorded`), by default that of the first clock."""
+    """Summarize the histories. `base` is the start of the time axis, by default that of the first clock."""
     out = Clients()
     if base is None:
         base = next((own.zeros[0][1] for own in histories.sessions.values() if own.zeros), 0)
@@ -83,7 +83,7 @@ def _moved(times: array[int], shifts: list[tuple[int, int]]) -> array[int]:
 
 def _row(name: str, own: SessionHistory, waits: array[int]) -> ClientStats:
     sent = len(own) - len(own.holes)
-    acked = sum(1 for ack in own.acked if ack != NEVER)
+    acked = len(own) - own.acked.count(NEVER)
     mean = sum(waits) / len(waits) if waits else None
     return ClientStats(
         name, sent, acked, len(own.failed), max(0, sent - acked - len(own.failed)), len(own.resends), spread(waits), mean

@@ -76,13 +76,8 @@ def _blocks(model: RunReport) -> Iterator[str]:
 
 def _moments(model: RunReport) -> Iterator[str]:
     yield "## Notable moments"
-    moments = tables.moments(model)
-    yield from _cut(
-        Cut(
-            Table(moments.table.columns[:3], tuple(row[:3] for row in moments.table.rows), moments.table.right),
-            moments.left_out,
-        )
-    )
+    moments = tables.moments(model, pictures=False)
+    yield from _cut(moments)
     if moments.table.rows:
         yield "To see them, run `votesync timeline --rounds A..B`, or open the HTML version of this report."
     else:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -11,6 +9,7 @@ from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.moments import DRAWN
 from votesync_cli.insight.report.plots import Plot
+from votesync_cli.insight.timeline.page import policy_digest
 from votesync_cli.insight.timeline.svg import STYLE
 
 
@@ -20,7 +19,6 @@ def report_html(model: RunReport, template: str, style: str, plots: Mapping[str,
     from markupsafe import Markup
 
     whole = f"{style}\n.diagram{{{STYLE}}}"
-    digest = base64.b64encode(hashlib.sha256(whole.encode()).digest()).decode()
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
     word, sentence = tables.headline(model)
     return environment.from_string(template).render(
@@ -35,7 +33,7 @@ def report_html(model: RunReport, template: str, style: str, plots: Mapping[str,
         plots=plots,
         svg=Markup,
         style=Markup(whole),
-        digest=f"sha256-{digest}",
+        digest=policy_digest(whole),
     )
 
 

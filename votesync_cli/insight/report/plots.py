@@ -17,7 +17,8 @@ from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.nodes import Reign
 from votesync_cli.insight.report.tables import at
 from votesync_cli.insight.timeline.diagram import STATES
-from votesync_cli.votes.text import duration, some
+from votesync_cli.result import plural
+from votesync_cli.votes.text import duration
 
 WIDE, NARROW = 860, 380  # pixels
 HIGH = 150  # pixels of the axes, unless they have rows
@@ -153,9 +154,7 @@ def _read(model: RunReport, chart: Chart, values: Iterable[str]) -> None:
 
 def _rate(model: RunReport, width: int) -> Chart:
     cut, rate = model.curves.cut, model.curves.rate
-    chart = _over_time(
-        model, width, linear(max(rate) * 1080, 5, 1000)
-    )  # in thousandths: slow runs have less than one per second
+    chart = _over_time(model, width, linear(max(rate) * 1080, 5, 1000))  # in thousandths, for slow runs
     chart.steps("rate", [cut.begin(part) for part in range(cut.parts + 1)], [one * 1000 for one in rate])
     _read(model, chart, (f"{one:,.4g} per second" for one in rate))
     return chart
@@ -207,7 +206,7 @@ def _classes(model: RunReport, width: int) -> Chart:
         chart.rule(name, us)
     chart.notes((us, f"{name} {duration(us)}", name) for us, name in marked)
     for bucket in buckets:
-        tip = f"{duration(bucket.least)} – {duration(bucket.below)}: {some(bucket.many, 'message')}"
+        tip = f"{duration(bucket.least)} – {duration(bucket.below)}: {plural(bucket.many, 'message')}"
         chart.bar("value", bucket.least, bucket.below, tip)
     return chart
 

@@ -5,6 +5,7 @@ Numbers have units, and long tables are shortened with a note.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -14,7 +15,6 @@ from typing import NamedTuple
 from votesync_cli.insight.numbers import Spread
 from votesync_cli.insight.report.clients import ClientStats, Overtaken
 from votesync_cli.insight.report.model import RunReport
-from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.result import Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
@@ -121,18 +121,11 @@ def _trouble(model: RunReport) -> Iterator[Fact]:
     yield Fact("without a leader", duration(votes.leaderless), without)
     yield Fact("stalled turns", f"{votes.stalls:,}", "permissions revoked and granted again")
     yield Fact("rejections", f"{sum(sum(node.no.values()) for node in votes.nodes):,}", "votes against a proposal")
-    faults = [stretch for stretch in model.stretches if stretch.kind not in STATES]
-    kinds = [
-        f"{sum(stretch.kind == kind for stretch in faults)} {kind}"
-        for kind in dict.fromkeys(stretch.kind for stretch in faults)
-    ]
-    yield Fact("faults", f"{len(faults):,}", ", ".join(kinds))
-    for state, note in (
-        ("down", "a node that logged nothing until its next start, or the end"),
-        ("paused", "a node, manually"),
-    ):
-        many = sum(stretch.kind == state for stretch in model.stretches)
-        yield Fact(f"times {state}", f"{many:,}" if many or state == "down" else "", note)
+    faults = Counter(stretch.kind for stretch in model.stretches)
+    down, paused = faults.pop("down", 0), faults.pop("paused", 0)
+    yield Fact("faults", f"{faults.total():,}", ", ".join(f"{many} {kind}" for kind, many in faults.items()))
+    yield Fact("times down", f"{down:,}", "a node that logged nothing until its next start, or the end")
+    yield Fact("times paused", f"{paused:,}" if paused else "", "a node, manually")
 
 
 def _latency(name: str, spread: Spread | None, what: str) -> Iterator[Fact]:
@@ -242,14 +235,14 @@ def events(model: RunReport) -> Cut:
     return _cut(_table(rows, "what", "details"), EVENTS)
 
 
-def moments(model: RunReport) -> Cut:
+def moments(model: RunReport, *, pictures: bool = True) -> Cut:
     """One row per moment."""
     rows = (
         {
             "at": at(moment.start),
             "rounds": moment.name,
             "why": "; ".join(reason.text for reason in moment.reasons),
-            "picture": moment.undrawn or "drawn",
+            "picture": (moment.undrawn or "drawn") if pictures else "",
         }
         for moment in model.moments
     )

@@ -12,10 +12,12 @@ import re
 from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Timeline, noticed_bands
 from votesync_cli.insight.timeline.moments import moments
+from votesync_cli.jsonlines import pick
 from votesync_cli.result import plural
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.text import round_numbers
@@ -53,10 +55,7 @@ def run_data(
     return {
         "title": title,
         "lanes": list(map(str, picture.lanes)),
-        "nodes": picture.nodes,
-        "began": picture.began,
-        "end": picture.end,
-        "notes": picture.notes,
+        **pick(picture, "nodes", "began", "end", "notes"),
         "proof": proof(verdict) or UNJUDGED,
         "kinds": list(ARROWS),
         "rounds": round_rows(picture, lines or {})[::every],
@@ -80,39 +79,15 @@ def round_rows(picture: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -
         held = [(b.lane, b.start - start, b.end - b.start, b.turn, b.upto, b.attempt, int(b.sure)) for b in bars[number]]
         events = [[mark.t - start, mark.lane, mark.kind, mark.text] for mark in marks[number]]
         term = next((mark.term for mark in marks[number] if mark.term), 0)
-        rows.append(
-            [
-                number,
-                start,
-                spell.end - start,
-                spell.state,
-                spell.leader,
-                term,
-                spell.many,
-                _flat(arrows[number], start),
-                [part for row in held for part in row],
-                events,
-                list(lines.get(number, ())),
-            ]
-        )
+        head = [number, start, spell.end - start, spell.state, spell.leader, term, spell.many]
+        rows.append([*head, _flat(arrows[number], start), list(chain(*held)), events, list(lines.get(number, ()))])
     return rows
 
 
 def between(picture: Timeline) -> dict[str, Any]:
     """What happened between the rounds: moments for the viewer, single events and bands for the lanes."""
     return {
-        "moments": [
-            [
-                moment.t,
-                moment.end - moment.t,
-                moment.kind,
-                moment.nodes,
-                moment.term,
-                moment.text,
-                _flat(moment.arrows, moment.t),
-            ]
-            for moment in moments(picture)
-        ],
+        "moments": [[m.t, m.end - m.t, m.kind, m.nodes, m.term, m.text, _flat(m.arrows, m.t)] for m in moments(picture)],
         "marks": [[m.t, m.lane, m.kind, m.term, m.text] for m in picture.marks if m.round is None],
         "bands": [[b.lane, b.start, b.end - b.start, b.kind, b.text, b.links, int(b.is_open)] for b in noticed_bands(picture)],
     }
@@ -155,12 +130,13 @@ def assembled(parts: Mapping[str, str], data: Mapping[str, Any]) -> tuple[str, s
     script = "\n".join(text for name, text in parts.items() if name.endswith(".js"))
     text = json.dumps(data, ensure_ascii=False, separators=(",", ":")).replace("<", "\\u003c")  # no text can end the script
     policy = (
-        f"default-src 'none'; script-src 'sha256-{_digest(script)}'; style-src 'sha256-{_digest(parts['page.css'])}'; "
+        f"default-src 'none'; script-src '{policy_digest(script)}'; style-src '{policy_digest(parts['page.css'])}'; "
         "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'"
     )
     inserted = {"STYLE": parts["page.css"], "SCRIPT": script, "DATA": text, "POLICY": policy}
     return re.sub(r"/\*(STYLE|SCRIPT|DATA|POLICY)\*/", lambda match: inserted[match[1]], parts["page.html"]), policy
 
 
-def _digest(text: str) -> str:
-    return b64encode(hashlib.sha256(text.encode()).digest()).decode()
+def policy_digest(text: str) -> str:
+    """How a content policy names a script or a style sheet."""
+    return "sha256-" + b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -33,20 +33,8 @@ text{font:12px system-ui,"Noto Sans",sans-serif;fill:#1b1f24}.soft{fill:#5d6670}
 .election{stroke:#8fd0f5;fill:#8fd0f5}.client{stroke:#f0e442;fill:#f0e442}
 text.bad,text.election{stroke:#14171b}}
 """
-_ARROWS = {
-    "ballot": "ballot",
-    "vote": "vote",
-    "late": "late",
-    "refusal": "refusal",
-    "grant": "grant",
-    "pass": "grant",
-    "written": "written",
-    "asks": "election",
-    "elects": "election",
-    "leads": "election",
-    "send": "client",
-    "ack": "client",
-}
+# The CSS class of an arrow, where that is not its kind.
+_ARROWS = {"pass": "grant", "asks": "election", "elects": "election", "leads": "election", "send": "client", "ack": "client"}
 _LEGEND = (
     ("ballot", "ballot"),
     ("vote", "vote"),
@@ -56,7 +44,7 @@ _LEGEND = (
     ("written", "report"),
     ("election", "election"),
 )
-_SHAPES_TOLD = (
+_SHAPES_LEGEND = (
     ("ballot", "proposes"),
     ("vote", "votes"),
     ("decided", "has a majority"),
@@ -100,10 +88,8 @@ def svg(picture: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     yield from drawing.lanes(length)
     yield from drawing.bands()
     yield from drawing.bars()
-    for arrow in picture.arrows:
-        yield drawing.arrow(arrow)
-    for mark in picture.marks:
-        yield drawing.mark(mark)
+    yield from map(drawing.arrow, picture.arrows)
+    yield from map(drawing.mark, picture.marks)
     yield from drawing.violations()
     yield "</svg>\n"
 
@@ -122,13 +108,13 @@ def _legend(height: int, arrows: Iterable[tuple[str, str]]) -> Iterator[str]:
     yield f'<rect class="hold" x="{x}" y="{y - 5}" width="24" height="10"/>'
     yield f'<text class="soft" x="{x + 29}" y="{y + 4}">holds the permission</text>\n'
     x, y = 24, height - 16
-    for kind, text in _SHAPES_TOLD:
-        yield f'{_shape(kind, f"{x}", y)}<text class="soft" x="{x + 12}" y="{y + 4}">{text}</text>\n'
+    for kind, text in _SHAPES_LEGEND:
+        yield f'{_shape(kind, x, y)}<text class="soft" x="{x + 12}" y="{y + 4}">{text}</text>\n'
         x += 30 + round(LETTER * len(text))
     yield f'<text class="soft" x="{x}" y="{y + 4}">Busy periods are stretched.</text>\n'
 
 
-def _shape(kind: str, x: str, y: int, inside: str = "") -> str:
+def _shape(kind: str, x: float, y: int, inside: str = "") -> str:
     """The shape of an event."""
     style, points = _SHAPES.get(kind, _OTHER)
     form, name = ('r="3.6"', "circle") if points is None else (f'points="{points}"', "polygon")
@@ -139,10 +125,14 @@ class _Drawing:
     def __init__(self, picture: Timeline, axis: Axis) -> None:
         self._picture = picture
         self._axis = axis
+        self._bottom = TOP + LANE * len(picture.lanes)
         self._proposed = {(spell.round, Lane("node", str(spell.leader))): spell.start for spell in picture.rounds}
 
-    def _x(self, t: int) -> str:
-        return f"{LEFT + self._axis.at(t):.1f}"
+    def _x(self, t: int) -> float:
+        return round(LEFT + self._axis.at(t), 1)
+
+    def _column(self, x: float, width: float) -> str:
+        return f'x="{x:.1f}" y="{TOP - 8}" width="{width:.1f}" height="{self._bottom - TOP + 8}"'
 
     @staticmethod
     def _y(lane: int) -> int:
@@ -154,19 +144,17 @@ class _Drawing:
         for lane, name in enumerate(map(str, lanes)):
             yield f'<path class="lane" d="M{LEFT} {self._y(lane)}H{length - 12}"/>'
             yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
-        bottom = TOP + LANE * len(lanes)
         for place, us in self._axis.breaks:
             x = LEFT + place
             yield f'<path class="break" fill="none" d="M{x - 4:.1f} {TOP - 4}l8 -8M{x + 1:.1f} {TOP - 4}l8 -8"/>'
-            yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{bottom + 40}">{duration(us)} idle</text>\n'
+            yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self._bottom + 40}">{duration(us)} idle</text>\n'
 
     def rounds(self) -> Iterator[str]:
         """A faint column per round, with its start above and its number and duration below."""
-        bottom = TOP + LANE * len(self._picture.lanes)
         above, below = 0.0, [0.0, 0.0]  # the ends of the labels
         for spell in self._picture.rounds:
-            x, end = float(self._x(spell.start)), float(self._x(spell.end))
-            yield f'<rect class="round" x="{x:.1f}" y="{TOP - 8}" width="{max(2.0, end - x):.1f}" height="{bottom - TOP + 8}"/>'
+            x, end = self._x(spell.start), self._x(spell.end)
+            yield f'<rect class="round" {self._column(x, max(2.0, end - x))}/>'
             began = f"+{duration(spell.start)}" if spell.start else "0"
             if x >= above:
                 above = x + LETTER * (len(began) + 1)
@@ -175,12 +163,12 @@ class _Drawing:
             row = 0 if x >= below[0] else 1
             if x >= below[row]:
                 below[row] = x + LETTER * (len(name) + 1)
-                yield f'<text class="soft" x="{x:.1f}" y="{bottom + 14 + 13 * row}">{name}</text>\n'
+                yield f'<text class="soft" x="{x:.1f}" y="{self._bottom + 14 + 13 * row}">{name}</text>\n'
 
     def bands(self) -> Iterator[str]:
         """Faults and nodes that were down."""
         for band in self._picture.bands:
-            x, end, y = float(self._x(band.start)), float(self._x(band.end)), self._y(band.lane) - LANE * 0.36
+            x, end, y = self._x(band.start), self._x(band.end), self._y(band.lane) - LANE * 0.36
             kind = "down" if band.kind in STATES else "fault"
             yield f'<g><title>{escape(band.text)}</title><rect class="{kind}" x="{x:.1f}" y="{y:.1f}" '
             yield f'width="{max(2.0, end - x):.1f}" height="{LANE * 0.72:.1f}"/>'
@@ -190,7 +178,7 @@ class _Drawing:
     def bars(self) -> Iterator[str]:
         """Bars for the permission to write."""
         for bar in self._picture.bars:
-            x, end = float(self._x(bar.start)), float(self._x(bar.end))
+            x, end = self._x(bar.start), self._x(bar.end)
             text = f"{self._picture.lanes[bar.lane]} holds the permission: {turns_text(*bar[4:6])} of round {bar.round}"
             shade = "" if bar.sure else ' opacity=".5"'
             place = f'x="{x:.1f}" y="{self._y(bar.lane) - 7}" width="{max(1.5, end - x):.1f}" height="14"'
@@ -199,11 +187,11 @@ class _Drawing:
 
     def arrow(self, arrow: Arrow) -> str:
         """An arrow."""
-        x, y, a, b = float(self._x(arrow.t)), self._y(arrow.lane), float(self._x(arrow.arrives)), self._y(arrow.to)
+        x, y, a, b = self._x(arrow.t), self._y(arrow.lane), self._x(arrow.arrives), self._y(arrow.to)
         long = ((a - x) ** 2 + (b - y) ** 2) ** 0.5 or 1.0
         u, v = (a - x) / long, (b - y) / long
         head = f"M{a:.1f} {b}L{a - 7 * u - 3 * v:.1f} {b - 7 * v + 3 * u:.1f}L{a - 7 * u + 3 * v:.1f} {b - 7 * v - 3 * u:.1f}z"
-        kind = _ARROWS[arrow.kind]
+        kind = _ARROWS.get(arrow.kind, arrow.kind)
         line = f'<path class="{kind}" fill="none" d="M{x:.1f} {y}L{a:.1f} {b}"/>'
         return f'{line}<path class="{kind} shape" d="{head}"/>\n'
 
@@ -217,20 +205,18 @@ class _Drawing:
         if mark.kind != "leader" and not mark.stale:
             return shape + "\n"
         label, kind = (f"leads term {mark.term}", "election") if mark.kind == "leader" else ("stale write, harmless", "soft")
-        x = float(self._x(mark.t)) + 12
+        x = self._x(mark.t) + 12
         return f'{shape}<text class="{kind}" x="{x:.1f}" y="{self._y(mark.lane) - 12}">{label}</text>\n'
 
     def violations(self) -> Iterator[str]:
         """Columns with the names of broken rules."""
-        bottom = TOP + LANE * len(self._picture.lanes)
         before: Counter[int] = Counter()
         for violation in self._picture.violations:
-            x, end = float(self._x(violation.start)), float(self._x(violation.end))
+            x, end = self._x(violation.start), self._x(violation.end)
             column, row = divmod(before[violation.start], 3)
             before[violation.start] += 1
             yield f"<g><title>{escape(violation.text)}</title>"
             if column == row == 0:
-                yield f'<rect class="bad" fill-opacity=".15" x="{x:.1f}" y="{TOP - 8}" '
-                yield f'width="{max(3.0, end - x):.1f}" height="{bottom - TOP + 8}"/>'
+                yield f'<rect class="bad" fill-opacity=".15" {self._column(x, max(3.0, end - x))}/>'
             place = f'x="{x + 4 + 110 * column:.1f}" y="{TOP + 6 + 14 * row}"'
             yield f'<text class="bad" {place}>✗ {escape(violation.rule)}</text></g>\n'

@@ -12,7 +12,7 @@ from textual.app import App
 from textual.worker import WorkerFailed
 
 from node_runtime import platform
-from votesync_cli.views.terminal import Look
+from votesync_cli.common import Common
 
 
 class Application(App[signal.Signals]):
@@ -43,7 +43,7 @@ class Application(App[signal.Signals]):
         self._close_messages_no_wait()
 
 
-def run(make: Callable[[], Application], look: Look) -> None:
+def run(make: Callable[[], Application], look: Common) -> None:
     """Run an app. If a signal ended it, the signal then takes its usual effect.
 
     Raises: any exception in the app.

@@ -6,9 +6,9 @@ The app draws boards and runs verbs. It knows nothing of engines and logs. Every
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar
 
 from textual import events, work
 from textual.app import ComposeResult, SystemCommand
@@ -18,10 +18,10 @@ from textual.screen import Screen
 from textual.widgets import Static
 from textual.worker import get_current_worker
 
+from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.errors import VotesyncError
 from votesync_cli.insight.snapshot import Board
-from votesync_cli.insight.timeline.diagram import Timeline
-from votesync_cli.result import Answer, Result, Table
+from votesync_cli.result import Answer, Table
 from votesync_cli.views import page, top
 from votesync_cli.views.live.application import Application
 from votesync_cli.views.live.listing import Listing
@@ -48,30 +48,6 @@ KEYS = (
     ("enter", "Show the log of a node, or explain a round"),
     ("^p", "Search all actions"),
 )
-
-
-class ClusterControls(Protocol):
-    """What the app needs from the rest of votesync. All methods may raise VotesyncError."""
-
-    def boards(self, is_over: Callable[[], bool]) -> Iterator[Board]:
-        """The state of the cluster at regular intervals, until `is_over`."""
-        ...
-
-    def act(self, verb: str, nodes: Sequence[int]) -> Iterable[Result]:
-        """Run `votesync VERB NODES`."""
-        ...
-
-    def explain(self, view: RoundView) -> Result:
-        """Explain a round."""
-        ...
-
-    def log(self, node: int) -> Result:
-        """The last lines of a node's log."""
-        ...
-
-    def timeline(self, first: RoundView) -> Timeline:
-        """Draw the rounds from `first` on."""
-        ...
 
 
 def _placed(column: str, text: str) -> str:

@@ -8,10 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import Any, ClassVar
 
-from rich.console import Console
 from rich.style import Style as RichStyle
 from rich.text import Text
-from rich.theme import Theme
 from textual import work
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
@@ -27,7 +25,7 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.views import page
 from votesync_cli.views.live.application import Application
-from votesync_cli.views.terminal import MARKS, STYLES
+from votesync_cli.views.terminal import MARKS, STYLES, verbatim_console
 from votesync_cli.views.timeline import DiagramRow, Drawing
 
 
@@ -44,16 +42,7 @@ def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]
     if isinstance(result, Timeline):
         drawing = Drawing(result, width)
         return drawing.head, list(drawing.rows())
-    paper = Console(
-        file=io.StringIO(),
-        width=width,
-        theme=Theme(STYLES),
-        force_terminal=True,
-        color_system="standard",
-        highlight=False,
-        markup=False,
-        emoji=False,
-    )
+    paper = verbatim_console(file=io.StringIO(), width=width, force_terminal=True, color_system="standard")
     return [], [DiagramRow(line) for line in page.lines(result.page, paper)]
 
 
