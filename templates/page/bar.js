@@ -84,14 +84,7 @@ const bar = {
         sign = SIGNS[moment.kind];
       if (!sign || taken.some((other) => Math.abs(x - other) < 11)) continue;
       taken.push(x);
-      pen.fillStyle =
-        moment.kind === "election"
-          ? ink.gold
-          : moment.kind === "up" || moment.kind === "heal"
-            ? ink.vote
-            : moment.kind === "violation"
-              ? ink.bad
-              : ink.fault;
+      pen.fillStyle = { election: ink.gold, up: ink.vote, heal: ink.vote, violation: ink.bad }[moment.kind] ?? ink.fault;
       pen.fillText(sign, x, 9);
     }
     pen.fillStyle = ink.ink;

@@ -1,6 +1,10 @@
 // The shared file up to the moment that is shown, what is known of one round, and the proof.
 const filePanel = {
   was: "",
+  redraw() {
+    this.was = "";
+    player.ask();
+  },
   draw(scene, film, ms) {
     const current = scene.kind === "round" ? scene : null,
       entered = current ? film.entered(ms) : 0;
@@ -67,8 +71,7 @@ function openDetail(title) {
     close = make("button", "Close", { type: "button" });
   close.onclick = () => {
     box.hidden = true;
-    filePanel.was = "";
-    player.ask();
+    filePanel.redraw();
   };
   box.hidden = false;
   box.replaceChildren(close, make("h3", title));
@@ -96,8 +99,7 @@ function explain(round, message) {
     row.append(make("time", lasted(Math.max(0, t))), make("span", `${run.lanes[lane]} ${text}`));
     list.append(row);
   }
-  filePanel.was = "";
-  player.ask();
+  filePanel.redraw();
 }
 
 function showProof(proof) {
@@ -121,8 +123,7 @@ function showProof(proof) {
       list.append(row);
     }
     if (run.violations.length) player.nextViolation();
-    filePanel.was = "";
-    player.ask();
+    filePanel.redraw();
   };
   if (isNews) button.onclick();
 }

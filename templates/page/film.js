@@ -36,7 +36,7 @@ class Film {
       a: later.get(hold.start),
       b: Math.max(before.get(hold.end), later.get(hold.start) + 1),
     }));
-    this.told = ms;
+    this.finish = ms;
     this.asked = before.get(0); // clients may have sent before the round was proposed
     this.length = scene.arrows.length || scene.holds.length ? ms + LEAD_OUT : STILL;
     this.slower = scene.end > scene.start ? Math.round(((ms - this.from) * 1000) / (scene.end - scene.start) / 10) * 10 : 0;
@@ -44,7 +44,7 @@ class Film {
   // The moments at which a message leaves or arrives: the steps for somebody who goes on by hand.
   get steps() {
     return (this.cachedSteps ??= [
-      ...new Set([0, ...this.arrows.flatMap(({ a, b }) => [a + (b - a) / 2, b]), this.told + 1]),
+      ...new Set([0, ...this.arrows.flatMap(({ a, b }) => [a + (b - a) / 2, b]), this.finish + 1]),
     ].sort((x, y) => x - y));
   }
 
@@ -80,14 +80,14 @@ class Film {
         scene.state !== "open" &&
         (look.votes.size > run.nodes >> 1 ||
           this.holds.some((hold) => hold.a <= ms) ||
-          (!this.holds.length && ms >= this.told));
+          (!this.holds.length && ms >= this.finish));
       look.isWritten = scene.state === "written" && ms >= Math.max(this.from, ...this.holds.map((hold) => hold.b));
       look.coming = ms < this.from && !this.hasClients ? ms / this.from : null;
     } else if (scene.kind === "election") {
       const won = scene.text.includes("leads");
       for (const arrow of arrived(["elects"])) look.votes.add(arrow.from);
       for (const node of scene.nodes) look.votes.add(node);
-      look.isDecided = won && (look.votes.size > run.nodes >> 1 || ms >= this.told);
+      look.isDecided = won && (look.votes.size > run.nodes >> 1 || ms >= this.finish);
       look.leader = look.isDecided ? scene.nodes[0] : null;
       look.term = scene.term;
       look.candidates = look.isDecided ? [] : scene.nodes;
@@ -106,7 +106,7 @@ class Film {
   }
   // How many of a round's messages are in the file by now.
   entered(ms) {
-    if (ms >= this.told) return Infinity;
+    if (ms >= this.finish) return Infinity;
     return this.holds.filter((hold) => hold.b <= ms).reduce((most, hold) => Math.max(most, hold.upto + 1), 0);
   }
 }

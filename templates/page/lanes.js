@@ -7,35 +7,18 @@ const GROUPS = {
   elections: ["asks", "elects", "leads", "election", "voted", "leader", "follow", "step_down"],
   clients: ["send", "ack", "ok", "fail", "unknown"],
 };
-const groupOf = Object.fromEntries(Object.entries(GROUPS).flatMap(([group, kinds]) => kinds.map((kind) => [kind, group])));
-const HUES = {
-  ballot: "ballot",
-  decided: "ballot",
-  vote: "vote",
-  late: "vote",
-  refusal: "bad",
-  grant: "pen",
-  pass: "pen",
-  turn: "pen",
-  timeout: "bad",
-  written: "soft",
-  asks: "gold",
-  elects: "gold",
-  leads: "gold",
-  election: "gold",
-  voted: "gold",
-  leader: "gold",
-  follow: "gold",
-  step_down: "bad",
-  send: "soft",
-  ack: "soft",
-  ok: "soft",
-  fail: "bad",
-  unknown: "bad",
-  no_quorum: "bad",
-  fault: "fault",
-  peer_down: "fault",
-};
+const byKind = (table) => Object.fromEntries(Object.entries(table).flatMap(([key, kinds]) => kinds.map((kind) => [kind, key])));
+const groupOf = byKind(GROUPS);
+const INKS = ["paper", "card", "ink", "soft", "line", "ballot", "vote", "pen", "fault", "gold", "bad", "off", "focus"];
+const HUES = byKind({
+  ballot: ["ballot", "decided"],
+  vote: ["vote", "late"],
+  pen: ["grant", "pass", "turn"],
+  gold: ["asks", "elects", "leads", "election", "voted", "leader", "follow"],
+  soft: ["written", "send", "ack", "ok"],
+  bad: ["refusal", "timeout", "step_down", "fail", "unknown", "no_quorum"],
+  fault: ["fault", "peer_down"],
+});
 const DASHES = { vote: [5, 3], late: [1.5, 3], refusal: [2, 2], written: [7, 3], elects: [5, 3], leads: [1.5, 3], ack: [5, 3] };
 const NEAR = 160; // rounds that are drawn one by one
 const LEFT = 78,
@@ -52,22 +35,7 @@ const lanes = {
   drawn: {},
   readInk() {
     const style = getComputedStyle(document.documentElement);
-    for (const name of [
-      "paper",
-      "card",
-      "ink",
-      "soft",
-      "line",
-      "ballot",
-      "vote",
-      "pen",
-      "fault",
-      "gold",
-      "bad",
-      "off",
-      "focus",
-    ])
-      this.ink[name] = style.getPropertyValue(`--${name}`).trim();
+    for (const name of INKS) this.ink[name] = style.getPropertyValue(`--${name}`).trim();
   },
   size() {
     const ratio = devicePixelRatio || 1,
@@ -115,10 +83,17 @@ const lanes = {
   inWindow() {
     // rounds overlap a little, since the next one is voted on while one is written
     const stop = after(run.rounds, this.to),
-      found = [];
+      visible = [];
     for (let i = stop - 1, quiet = 0; i >= 0 && quiet < 20; i--)
-      run.rounds[i].end >= this.from ? (found.push(run.rounds[i]), (quiet = 0)) : quiet++;
-    return found.reverse();
+      run.rounds[i].end >= this.from ? (visible.push(run.rounds[i]), (quiet = 0)) : quiet++;
+    return visible.reverse();
+  },
+  box(color, opacity, ...place) {
+    Object.assign(this.pen, { fillStyle: color, globalAlpha: opacity }).fillRect(...place);
+    this.pen.globalAlpha = 1;
+  },
+  label(color, align, text, x, y) {
+    Object.assign(this.pen, { fillStyle: color, textAlign: align }).fillText(text, x, y);
   },
   draw(scene, t) {
     const { pen, ink, width, height } = this,
@@ -145,16 +120,9 @@ const lanes = {
     for (const moment of run.moments) if (moment.end >= this.from && moment.start <= this.to) this.moment(moment, isNear);
     pen.fillStyle = ink.paper;
     pen.fillRect(0, TOP - 8, LEFT - 6, height - TOP);
-    pen.fillStyle = ink.ink;
-    pen.textAlign = "left";
-    run.lanes.forEach((name, lane) => pen.fillText(name, 4, this.y(lane)));
+    run.lanes.forEach((name, lane) => this.label(ink.ink, "left", name, 4, this.y(lane)));
     const x = this.x(t);
-    if (x >= LEFT) {
-      pen.fillStyle = ink.ink;
-      pen.globalAlpha = 0.6;
-      pen.fillRect(x - 1, TOP - 8, 2, height - TOP - BOTTOM + 12);
-      pen.globalAlpha = 1;
-    }
+    if (x >= LEFT) this.box(ink.ink, 0.6, x - 1, TOP - 8, 2, height - TOP - BOTTOM + 12);
   },
   ruler() {
     const least = (this.to - this.from) / Math.max(2, (this.width - LEFT) / 110);
@@ -178,10 +146,7 @@ const lanes = {
         b = Math.min(this.width, this.x(Math.min(end, run.end))),
         isState = kind === "down" || kind === "paused",
         half = this.high * 0.4;
-      pen.fillStyle = isState ? ink.off : ink.fault;
-      pen.globalAlpha = isState ? 0.35 : 0.13;
-      pen.fillRect(a, this.y(lane) - half, Math.max(2, b - a), 2 * half);
-      pen.globalAlpha = 1;
+      this.box(isState ? ink.off : ink.fault, isState ? 0.35 : 0.13, a, this.y(lane) - half, Math.max(2, b - a), 2 * half);
       const label = isState ? kind : text;
       if (b - a > 50 && (isState || !named.some((one) => one.kind === kind && Math.abs(one.start - start) < 1e6))) {
         named.push({ kind, start });
@@ -189,9 +154,7 @@ const lanes = {
         pen.beginPath();
         pen.rect(a, this.y(lane) - half, b - a, 2 * half);
         pen.clip();
-        pen.fillStyle = ink.ink;
-        pen.textAlign = "left";
-        pen.fillText(label, a + 6, this.y(lane) - half + 8);
+        this.label(ink.ink, "left", label, a + 6, this.y(lane) - half + 8);
         pen.restore();
       }
     }
@@ -202,20 +165,16 @@ const lanes = {
       if (start > this.to || end < this.from) return;
       const a = this.x(start),
         b = Math.max(a + 4, this.x(end));
-      pen.fillStyle = ink.bad;
-      pen.globalAlpha = 0.18;
-      pen.fillRect(a, 18, b - a, this.height - BOTTOM - 18);
-      pen.globalAlpha = 1;
-      pen.fillRect(a, 18, 2, this.height - BOTTOM - 18);
-      pen.textAlign = "left";
+      this.box(ink.bad, 0.18, a, 18, b - a, this.height - BOTTOM - 18);
+      this.box(ink.bad, 1, a, 18, 2, this.height - BOTTOM - 18);
       pen.font = "bold 12px system-ui, sans-serif";
-      pen.fillText(`✗ ${rule}`, Math.max(LEFT, a + 6), TOP + 4 + 14 * (place % 3));
+      this.label(ink.bad, "left", `✗ ${rule}`, Math.max(LEFT, a + 6), TOP + 4 + 14 * (place % 3));
       pen.font = "12px system-ui, sans-serif";
     });
   },
   busy(rounds) {
     // the share of the time in which each node wrote, and how many rounds there were
-    const { pen, ink } = this,
+    const { ink } = this,
       wide = 5,
       buckets = Math.ceil((this.width - LEFT) / wide),
       writes = run.lanes.map(() => new Float64Array(buckets)),
@@ -228,65 +187,47 @@ const lanes = {
       for (let i = 0; i < round.flatHolds.length; i += 7) writes[round.flatHolds[i]][place] += weight;
     }
     const top = Math.max(1, ...many);
-    pen.fillStyle = ink.pen;
-    writes.forEach((found, lane) =>
-      found.forEach((n, place) => {
+    writes.forEach((counts, lane) =>
+      counts.forEach((n, place) => {
         if (n) {
           const tall = Math.max(2, this.high * 0.45 * Math.min(1, n / top));
-          pen.globalAlpha = 0.65;
-          pen.fillRect(LEFT + place * wide, this.y(lane) - tall / 2, wide - 1, tall);
+          this.box(ink.pen, 0.65, LEFT + place * wide, this.y(lane) - tall / 2, wide - 1, tall);
         }
       }),
     );
-    pen.globalAlpha = 1;
-    pen.textAlign = "right";
-    pen.fillStyle = ink.soft;
-    pen.fillText(
-      `Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote. Zoom in for the messages.`,
-      this.width - 12,
-      this.height - 10,
-    );
+    const caption = `Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote. Zoom in for the messages.`;
+    this.label(ink.soft, "right", caption, this.width - 12, this.height - 10);
   },
   round(round, isCurrent) {
-    const { pen, ink } = this,
+    const { ink } = this,
       a = this.x(round.start),
       b = this.x(round.end);
-    if (isCurrent) {
-      pen.fillStyle = ink.focus;
-      pen.globalAlpha = 0.1;
-      pen.fillRect(a - 3, TOP - 6, Math.max(5, b - a + 6), this.height - TOP - BOTTOM + 8);
-      pen.globalAlpha = 1;
-    }
+    if (isCurrent) this.box(ink.focus, 0.1, a - 3, TOP - 6, Math.max(5, b - a + 6), this.height - TOP - BOTTOM + 8);
     if (b - a > 26 || isCurrent) {
-      pen.fillStyle = isCurrent ? ink.focus : ink.soft;
-      pen.textAlign = "center";
-      pen.fillText(`r${round.number}`, Math.max(LEFT + 14, Math.min(this.width - 20, (a + b) / 2)), this.height - 10);
+      const middle = Math.max(LEFT + 14, Math.min(this.width - 20, (a + b) / 2));
+      this.label(isCurrent ? ink.focus : ink.soft, "center", `r${round.number}`, middle, this.height - 10);
     }
     if (!this.hidden.has("permission"))
       for (const hold of round.holds) {
         const x = this.x(round.start + hold.start);
-        pen.fillStyle = ink.pen;
-        pen.globalAlpha = hold.sure ? 0.6 : 0.3;
-        pen.fillRect(x, this.y(hold.node) - 6, Math.max(1.5, this.x(round.start + hold.end) - x), 12);
-        pen.globalAlpha = 1;
+        const wide = Math.max(1.5, this.x(round.start + hold.end) - x);
+        this.box(ink.pen, hold.sure ? 0.6 : 0.3, x, this.y(hold.node) - 6, wide, 12);
       }
     for (const arrow of round.arrows) this.arrow(arrow, round.start);
     for (const [t, lane, kind] of round.marks) this.mark(kind, round.start + t, lane, 3.5);
   },
   moment(moment, isNear) {
-    const { pen, ink } = this,
+    const { ink } = this,
       x = this.x(moment.start);
     if (isNear) for (const arrow of moment.arrows) this.arrow(arrow, moment.start);
     if (moment.kind === "election" && moment.text.includes("leads")) {
       const lane = moment.nodes[0];
       this.mark("leader", moment.end, lane, 6);
-      pen.fillStyle = ink.gold;
-      pen.textAlign = "left";
-      pen.fillText(`term ${moment.term}`, Math.min(this.width - 56, this.x(moment.end) + 4), this.y(lane) - this.high * 0.3);
+      const left = Math.min(this.width - 56, this.x(moment.end) + 4);
+      this.label(ink.gold, "left", `term ${moment.term}`, left, this.y(lane) - this.high * 0.3);
     } else if (moment.kind !== "resumed") {
-      pen.fillStyle = moment.kind === "heal" || moment.kind === "up" ? ink.vote : ink.fault;
-      pen.textAlign = "center";
-      for (const lane of moment.nodes) pen.fillText(SIGNS[moment.kind] ?? "•", x, this.y(lane));
+      const color = moment.kind === "heal" || moment.kind === "up" ? ink.vote : ink.fault;
+      for (const lane of moment.nodes) this.label(color, "center", SIGNS[moment.kind] ?? "•", x, this.y(lane));
     }
   },
   arrow(arrow, zero) {
@@ -362,17 +303,11 @@ const lanes = {
     }
     const band = run.bands.find((one) => one.lane === lane && one.start <= t && t <= one.end),
       round = rounds.find((one) => one.start <= t && t <= one.end);
-    return (
-      best ??
-      (band
-        ? { lines: [run.lanes[lane] ?? "", band.text, `for ${lasted(Math.min(run.end, band.end) - band.start)}`] }
-        : round
-          ? {
-              round,
-              lines: [`Round ${round.number}`, `${some(round.count ?? 0, "message")}, ${lasted(round.end - round.start)}`],
-            }
-          : null)
-    );
+    if (best) return best;
+    if (band) return { lines: [run.lanes[lane] ?? "", band.text, `for ${lasted(Math.min(run.end, band.end) - band.start)}`] };
+    if (!round) return null;
+    const summary = `${some(round.count ?? 0, "message")}, ${lasted(round.end - round.start)}`;
+    return { round, lines: [`Round ${round.number}`, summary] };
   },
 };
 
@@ -388,15 +323,15 @@ lanes.canvas.addEventListener("pointermove", (event) => {
     if (drag.moved) lanes.show(drag.from + by, drag.to + by);
     return;
   }
-  const found = event.offsetX > LEFT ? lanes.at(event.offsetX, event.offsetY) : null;
-  found ? tip.show(found.lines, event.clientX, event.clientY) : tip.hide();
+  const target = event.offsetX > LEFT ? lanes.at(event.offsetX, event.offsetY) : null;
+  target ? tip.show(target.lines, event.clientX, event.clientY) : tip.hide();
 });
 lanes.canvas.addEventListener("pointerup", (event) => {
-  const found = drag && !drag.moved && lanes.at(event.offsetX, event.offsetY);
+  const target = drag && !drag.moved && lanes.at(event.offsetX, event.offsetY);
   drag = null;
-  if (found?.round) {
-    player.goTo(found.round);
-    explain(found.round);
+  if (target?.round) {
+    player.goTo(target.round);
+    explain(target.round);
   }
 });
 lanes.canvas.addEventListener("pointerleave", () => tip.hide());

@@ -1,12 +1,15 @@
 // What makes the page live: news from the server, and orders to the cluster. A page that is a file has none of it.
+function popUp(box, children, x, y) {
+  const stage = $("stage").getBoundingClientRect();
+  box.replaceChildren(...children);
+  box.hidden = false;
+  box.style.left = `${Math.max(0, Math.min(stage.width - box.offsetWidth, x - stage.left))}px`;
+  box.style.top = `${Math.max(0, Math.min(stage.height - box.offsetHeight, y - stage.top))}px`;
+}
 const tip = {
   show(lines, x, y) {
-    const box = $("tip"),
-      stage = $("stage").getBoundingClientRect();
-    box.replaceChildren(...lines.filter(Boolean).map((line, place) => make(place ? "div" : "strong", line)));
-    box.hidden = false;
-    box.style.left = `${Math.max(0, Math.min(stage.width - box.offsetWidth, x - stage.left + 14))}px`;
-    box.style.top = `${Math.max(0, Math.min(stage.height - box.offsetHeight, y - stage.top + 16))}px`;
+    const rows = lines.filter(Boolean).map((line, place) => make(place ? "div" : "strong", line));
+    popUp($("tip"), rows, x + 14, y + 16);
   },
   hide() {
     $("tip").hidden = true;
@@ -24,9 +27,9 @@ const acts = {
         headers: { "Content-Type": "application/json", "X-Votesync-Key": this.key },
         body: JSON.stringify(body),
       });
-      const said = await answer.json();
-      if (said.text && (!answer.ok || player.before)) player.notice(said.text);
-      return answer.ok ? said : null;
+      const reply = await answer.json();
+      if (reply.text && (!answer.ok || player.before)) player.notice(reply.text);
+      return answer.ok ? reply : null;
     } catch {
       player.notice("The server does not answer. Is `votesync live` still running?");
       return null;
@@ -43,22 +46,10 @@ const acts = {
 const menu = {
   opened: null,
   open(title, choices, x, y, from) {
-    const box = $("menu"),
-      stage = $("stage").getBoundingClientRect();
     this.opened = from;
     tip.hide();
-    box.replaceChildren(
-      make("p", title),
-      ...choices.map(([name, act]) => {
-        const one = make("button", name, { type: "button", role: "menuitem" });
-        one.onclick = act;
-        return one;
-      }),
-    );
-    box.hidden = false;
-    box.style.left = `${Math.max(0, Math.min(stage.width - box.offsetWidth, x - stage.left))}px`;
-    box.style.top = `${Math.max(0, Math.min(stage.height - box.offsetHeight, y - stage.top))}px`;
-    box.querySelector("button")?.focus();
+    popUp($("menu"), [make("p", title), ...choices.map(([name, act]) => makeButton(name, act, { role: "menuitem" }))], x, y);
+    $("menu").querySelector("button")?.focus();
   },
   close() {
     if (!$("menu").hidden) {
@@ -67,74 +58,31 @@ const menu = {
     }
   },
 };
+const NODE_ORDERS = {
+  down: { start: "Start it" },
+  paused: { unpause: "Resume it", kill: "Kill it" },
+  running: {
+    kill: "Kill it",
+    stop: "Stop it gracefully",
+    pause: "Freeze it",
+    skew: "Set its clock 10 s ahead",
+    partition: "Cut it off",
+  },
+};
+const choicesOf = (orders, words) => Object.entries(orders).map(([verb, name]) => [name, () => acts.order(verb, words)]);
 function nodeMenu(id, x, y, from) {
-  const state = (acts.can ? run.at(run.end) : player.look)?.off.get(id),
-    of = `Node ${id}`;
-  if (!acts.can) {
-    const look = player.look;
-    tip.show(
-      [
-        of,
-        state === "down"
-          ? "is off"
-          : state === "paused"
-            ? "is frozen"
-            : look.leader === id
-              ? `leads term ${look.term}`
-              : look.leader === null
-                ? "waits for a leader"
-                : `follows node ${look.leader}`,
-      ],
-      x,
-      y,
-    );
-    return;
-  }
-  const choices =
-    state === "down"
-      ? [["Start it", () => acts.order("start", [id])]]
-      : state === "paused"
-        ? [
-            ["Resume it", () => acts.order("unpause", [id])],
-            ["Kill it", () => acts.order("kill", [id])],
-          ]
-        : [
-            ["Kill it", () => acts.order("kill", [id])],
-            ["Stop it gracefully", () => acts.order("stop", [id])],
-            ["Freeze it", () => acts.order("pause", [id])],
-            ["Set its clock 10 s ahead", () => acts.order("skew", [id])],
-            ["Cut it off", () => acts.order("partition", [id])],
-          ];
-  menu.open(of, choices, x, y, from);
+  const { off, leader, term } = acts.can ? run.at(run.end) : player.look,
+    state = off.get(id) ?? "running",
+    running = leader === id ? `leads term ${term}` : leader === null ? "waits for a leader" : `follows node ${leader}`;
+  if (acts.can) menu.open(`Node ${id}`, choicesOf(NODE_ORDERS[state], [id]), x, y, from);
+  else tip.show([`Node ${id}`, { down: "is off", paused: "is frozen", running }[state]], x, y);
 }
 function linksMenu(links, x, y, from) {
-  const names = links.map(([a, b]) => `${a}–${b}`).join(", "),
-    is = links.some(([a, b]) => run.at(run.end).links.has(`${a}-${b}`));
-  menu.open(
-    links.length > 1 ? `${links.length} links: ${names}` : `The link ${names}`,
-    [
-      [
-        links.length > 1 ? "Cut them" : "Cut it",
-        () =>
-          acts.order(
-            "cut",
-            links.map((link) => link.join("-")),
-          ),
-      ],
-      [
-        links.length > 1 ? "Slow them down by 100 ms" : "Slow it down by 100 ms",
-        () =>
-          acts.order(
-            "delay",
-            links.map((link) => link.join("-")),
-          ),
-      ],
-      ...(is ? [["Heal all faults", () => acts.order("heal")]] : []),
-    ],
-    x,
-    y,
-    from,
-  );
+  const words = links.map((link) => link.join("-")),
+    [title, them] = links.length > 1 ? [`${links.length} links:`, "them"] : ["The link", "it"],
+    orders = { cut: `Cut ${them}`, delay: `Slow ${them} down by 100 ms` };
+  if (words.some((link) => run.at(run.end).links.has(link))) orders.heal = "Heal all faults";
+  menu.open(`${title} ${links.map((link) => link.join("–")).join(", ")}`, choicesOf(orders, words), x, y, from);
 }
 
 // --- the ring takes clicks, keys, and a line that is drawn across links ---
@@ -204,29 +152,21 @@ function showLesson(lesson) {
   box.hidden = !lesson;
   acts.lesson = lesson;
   if (!lesson) return;
-  const button = (text, op) => {
-    const made = make("button", text, { type: "button" });
-    made.onclick = () => {
-      made.disabled = true;
+  const button = (text, op) =>
+    makeButton(text, ({ target }) => {
+      target.disabled = true;
       if (op === "do") player.awaitEffect();
       acts.post("lesson", { op });
-    };
-    return made;
-  };
+    });
   box.replaceChildren(
     make("p", lesson.state === "done" ? `Look: ${lesson.look}` : lesson.words),
     make("code", `${lesson.number} of ${lesson.steps}   $ ${lesson.command}`),
   );
   if (lesson.output) box.append(make("pre", lesson.output));
-  if (acts.can)
-    box.append(
-      ...(lesson.state === "ready"
-        ? [button("Do it", "do")]
-        : lesson.state === "done"
-          ? [button(lesson.number < lesson.steps ? "Next step" : "Finish", "next")]
-          : []),
-      button("End", "end"),
-    );
+  if (!acts.can) return;
+  if (lesson.state === "ready") box.append(button("Do it", "do"));
+  if (lesson.state === "done") box.append(button(lesson.number < lesson.steps ? "Next step" : "Finish", "next"));
+  box.append(button("End", "end"));
 }
 
 // --- the connection ---
@@ -237,11 +177,11 @@ function connect(live) {
     history.replaceState(null, "", location.pathname);
   } // a projector shows the address
   acts.key = sessionStorage.getItem("votesync-key") ?? "";
-  acts.post("hello", {}).then((said) => {
-    acts.can = Boolean(said?.can);
-    $("write").hidden = !said?.writes;
+  acts.post("hello", {}).then((reply) => {
+    acts.can = Boolean(reply?.can);
+    $("write").hidden = !reply?.writes;
     if (acts.can) {
-      offer(live, said);
+      offer(live, reply);
       showLesson(acts.lesson);
     }
     ring.nodes.forEach((node) => (node.was = ""));
@@ -284,68 +224,48 @@ function connect(live) {
     const text = $("text").value;
     if (!text.trim()) return;
     $("text").value = "";
-    const said = await acts.post("messages", { text });
-    if (!said) $("text").value ||= text; // refused: nobody wants to type it again
-    if (said?.round) {
-      run.add(said.rows);
+    const reply = await acts.post("messages", { text });
+    if (!reply) $("text").value ||= text; // refused: nobody wants to type it again
+    if (reply?.round) {
+      run.add(reply.rows);
       run.arrange();
-      player.follow(said.round, text);
+      player.follow(reply.round, text);
     }
   };
 }
-function offer(live, said) {
-  const orders = $("orders"),
-    button = (text, act, title) => {
-      const made = make("button", text, { type: "button", title });
-      made.onclick = act;
-      orders.append(made);
-      return made;
-    };
-  orders.hidden = false;
-  orders.replaceChildren();
-  const hasLeader = !live.isForeign || run.rounds.some((round) => round.leader !== null);
-  if (hasLeader) button("Kill the leader", () => acts.order("kill", ["leader"]), "The others elect a new one");
-  button(
-    "Split the cluster",
-    () => acts.order("partition", ["minority"]),
-    "The leader and some others are cut off from the majority",
-  );
+function lessonsMenu(lessons, from) {
+  const play = (name) => {
+    menu.close();
+    acts.post("lesson", { op: "start", name });
+  };
+  const choices = lessons.map(([name, summary]) => [summary, () => play(name)]),
+    box = from.getBoundingClientRect();
+  menu.open("Play a lesson", choices, box.left, box.bottom + 6, from);
+}
+function offer(live, reply) {
+  const button = (text, title, act) => $("orders").append(makeButton(text, act, { title })),
+    order = (text, title, verb, ...words) => button(text, title, () => acts.order(verb, words)),
+    hasLeader = !live.isForeign || run.rounds.some((round) => round.leader !== null);
+  $("orders").hidden = false;
+  $("orders").replaceChildren();
+  if (hasLeader) order("Kill the leader", "The others elect a new one", "kill", "leader");
+  order("Split the cluster", "The leader and some others are cut off from the majority", "partition", "minority");
   if (hasLeader)
-    button(
+    order(
       "Split the vote",
-      () => acts.order("split-vote"),
       "The leader dies while the links are slow, so several nodes stand for election at once",
+      "split-vote",
     );
-  button("Heal", () => acts.order("recover"), "Start all nodes, and heal all faults");
-  const lessons = button(
-    "Lessons",
-    () => {
-      const box = lessons.getBoundingClientRect();
-      menu.open(
-        "Play a lesson",
-        live.lessons.map(([name, summary]) => [
-          summary,
-          () => {
-            menu.close();
-            acts.post("lesson", { op: "start", name });
-          },
-        ]),
-        box.left,
-        box.bottom + 6,
-        lessons,
-      );
-    },
-    "Six short ones, on this cluster",
-  );
-  lessons.hidden = !hasLeader;
-  if (said.guests) {
+  order("Heal", "Start all nodes, and heal all faults", "recover");
+  if (hasLeader) button("Lessons", "Six short ones, on this cluster", ({ target }) => lessonsMenu(live.lessons, target));
+  if (reply.guests) {
     $("share").hidden = false;
     $("share").onclick = () => {
-      const [size, path] = said.code,
-        svg = shape("svg", { viewBox: `0 0 ${size} ${size}`, role: "img", "aria-label": `A code for ${said.guests}` });
+      const [size, path] = reply.code,
+        svg = shape("svg", { viewBox: `0 0 ${size} ${size}`, role: "img", "aria-label": `A code for ${reply.guests}` });
       shape("path", { d: path, stroke: "#000", "stroke-width": 1 }, svg);
       $("picture").replaceChildren(svg);
-      $("address").textContent = said.guests;
+      $("address").textContent = reply.guests;
       $("code").showModal();
     };
   }

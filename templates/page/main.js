@@ -1,4 +1,7 @@
 // The player: which scene is shown, how far it is, and the controls.
+function setText(id, text) {
+  if ($(id).textContent !== text) $(id).textContent = text;
+}
 const player = {
   scene: null,
   ms: 0,
@@ -6,7 +9,6 @@ const player = {
   speed: 1,
   look: null,
   lost: "",
-  said: "",
   noticeUntil: 0,
   view: "ring",
   isAsked: false,
@@ -27,7 +29,7 @@ const player = {
     const passed = Math.min(100, now - this.last);
     this.last = now;
     if (!this.scene) {
-      this.say(run.nodes ? "Nothing has happened yet." : "This run has no votes.");
+      setText("say", run.nodes ? "Nothing has happened yet." : "This run has no votes.");
       return;
     }
     const film = filmOf(this.scene);
@@ -77,13 +79,11 @@ const player = {
       this.goTo(effect);
       this.toggle(true);
     }
-    if (this.wanted) {
-      const found = run.rounds.find((round) => round.number >= this.wanted);
-      if (found) {
-        this.wanted = null;
-        this.goTo(found);
-        this.toggle(true);
-      }
+    const followed = this.wanted && run.rounds.find((round) => round.number >= this.wanted);
+    if (followed) {
+      this.wanted = null;
+      this.goTo(followed);
+      this.toggle(true);
     }
     this.ask();
   },
@@ -102,19 +102,14 @@ const player = {
     bar.draw(t);
     filePanel.draw(scene, film, ms);
     const isIdle = data.live && this.playing && ms >= film.length && scene === run.scenes.at(-1);
-    if (now > this.noticeUntil)
-      this.say(
-        isIdle && run.nodes - look.off.size > run.nodes >> 1 && (look.leader !== null || data.live.isForeign)
-          ? acts.can
-            ? "Nothing to vote on. Write a message, or break something."
-            : "Nothing to vote on. Waiting for the next message."
-          : sentence(scene, look),
-      );
+    const canVote = run.nodes - look.off.size > run.nodes >> 1 && (look.leader !== null || data.live?.isForeign),
+      idle = `Nothing to vote on. ${acts.can ? "Write a message, or break something." : "Waiting for the next message."}`;
+    if (now > this.noticeUntil) setText("say", isIdle && canVote ? idle : sentence(scene, look));
     this.status(film);
     Object.assign(document.body.dataset, { ready: "yes", scene: scene.kind, round: scene.number ?? "", ms: Math.round(ms) });
   },
   timeAt(film, ms) {
-    const share = film.told > film.from ? Math.max(0, Math.min(1, (ms - film.from) / (film.told - film.from))) : 0;
+    const share = film.finish > film.from ? Math.max(0, Math.min(1, (ms - film.from) / (film.finish - film.from))) : 0;
     return share * (film.scene.end - film.scene.start);
   },
   status(film) {
@@ -132,25 +127,18 @@ const player = {
       .filter(Boolean)
       .join(", ");
     const about = `${run.nodes} node${run.nodes === 1 ? "" : "s"}${data.live?.isForeign && this.look.leader === null ? " of your own" : this.look.leader === null ? ", no leader" : `, node ${this.look.leader} leads term ${this.look.term}`}`;
-    if ($("about").textContent !== about) $("about").textContent = about;
+    setText("about", about);
     if (!data.live) return;
     const behind = Math.max(0, run.end - this.scene.start - film.length * 1000) / 1e6,
       button = $("now"),
       isLive = behind < 12 && this.playing;
     button.hidden = false;
     button.className = this.lost ? "lost" : isLive ? "" : "behind";
-    const text = this.lost || (isLive ? "live" : "go live");
-    if (button.textContent !== text) button.textContent = text;
-  },
-  say(text) {
-    if (this.said !== text) {
-      this.said = text;
-      $("say").textContent = text;
-    }
+    setText("now", this.lost || (isLive ? "live" : "go live"));
   },
   notice(text) {
     this.noticeUntil = performance.now() + 3500;
-    this.say(text);
+    setText("say", text);
     setTimeout(() => this.ask(), 3600);
   },
   toggle(playing = !this.playing) {
@@ -243,21 +231,15 @@ function resized() {
   if (player.view === "ring") ring.measure();
   else lanes.size();
   bar.size();
-  filePanel.was = "";
-  player.ask();
+  filePanel.redraw();
 }
 new ResizeObserver(resized).observe($("stage"));
 document.addEventListener("keydown", (event) => {
-  if (
-    (event.target.closest("input, select, dialog, #menu") && event.key !== "Escape") ||
-    event.ctrlKey ||
-    event.metaKey ||
-    event.altKey
-  )
-    return;
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  if (event.target.closest("input, select, dialog, #menu") && event.key !== "Escape") return;
   const isOnLanes = event.target === lanes.canvas;
   const act = {
-    " ": () => (event.target.closest("button") ? null : player.toggle()),
+    " ": () => player.toggle(),
     ArrowLeft: () => (isOnLanes ? lanes.move(-0.15) : player.step(-1)),
     ArrowRight: () => (isOnLanes ? lanes.move(0.15) : player.step(1)),
     "+": () => lanes.zoom(0.5),

@@ -13,30 +13,25 @@ const shape = (name, attributes, parent, text) => {
 const CHECK = "M-5.5 0.5l4 4.5 7-9",
   CROSS = "M-4.5-4.5l9 9M4.5-4.5l-9 9",
   CROWN = "M-19 0l-4-18 12 8 11-15 11 15 12-8-4 18z";
+const disc = (glyph) => (g) => {
+  shape("circle", { r: 12.5 }, g);
+  shape("path", { class: "glyph", d: glyph }, g);
+};
 // What travels, by its kind: its shapes, drawn around 0,0. A ballot is a sheet, a vote a tick, the permission a pen.
 const TRAVELLERS = {
   ballot: (g) => {
     shape("rect", { x: -9, y: -11.5, width: 18, height: 23, rx: 3 }, g);
     shape("path", { class: "glyph", d: "M-4.5-4.5h9M-4.5 0.5h9M-4.5 5.5h5" }, g);
   },
-  vote: (g) => {
-    shape("circle", { r: 12.5 }, g);
-    shape("path", { class: "glyph", d: CHECK }, g);
-  },
-  refusal: (g) => {
-    shape("circle", { r: 12.5 }, g);
-    shape("path", { class: "glyph", d: CROSS }, g);
-  },
+  vote: disc(CHECK),
+  refusal: disc(CROSS),
   grant: (g) => {
     const pen = shape("g", { transform: "rotate(40)" }, g);
     shape("rect", { x: -5, y: -16, width: 10, height: 21, rx: 2.5 }, pen);
     shape("path", { d: "M-5 7.500h10l-5 9z", stroke: "none" }, pen);
   },
   written: (g) => shape("circle", { r: 7 }, g),
-  asks: (g) => {
-    shape("circle", { r: 12.5 }, g);
-    shape("path", { class: "glyph", d: "M-3.500-3.500a3.500 3.500 0 1 1 5 3.200c-1.500 .8-1.500 1.500-1.500 3M0 6.500v.2" }, g);
-  },
+  asks: disc("M-3.500-3.500a3.500 3.500 0 1 1 5 3.200c-1.500 .8-1.500 1.500-1.500 3M0 6.500v.2"),
   leads: (g) => shape("path", { d: CROWN, transform: "scale(.62) translate(0 8)" }, g),
   send: (g) => {
     shape("rect", { x: -11, y: -8, width: 22, height: 16, rx: 2.5 }, g);
@@ -59,8 +54,6 @@ const ring = {
     this.trails = shape("g", {}, this.svg);
     this.seats = shape("g", {}, this.svg);
     this.flight = shape("g", { "pointer-events": "none" }, this.svg);
-    this.links.clear();
-    this.dots = [];
     for (let a = 0; a < run.nodes; a++)
       for (let b = a + 1; b < run.nodes; b++) {
         const g = shape("g", { class: "link", "data-link": `${a}-${b}` }, this.wires);
@@ -136,42 +129,30 @@ const ring = {
     this.nodes.forEach((node, id) => this.drawNode(node, id, scene, look));
     this.fly(look, scene, ms);
   },
+  roleOf(id, scene, look) {
+    if (look.off.has(id)) return look.off.get(id) === "down" ? "off" : "frozen";
+    if (look.writer === id) return "writes";
+    if (look.candidates.includes(id)) return "asks for votes";
+    if (look.leader === id)
+      return scene.kind === "round" && !look.isDecided && look.stage !== "before" ? "waits for votes" : "leads";
+    const isCutOff = look.links.get([id, look.leader].sort((a, b) => a - b).join("-")) === "cut";
+    if (isCutOff || (look.leader === null && !data.live?.isForeign)) return "waits for a leader";
+    return look.skewed.has(id) ? "wrong clock" : "";
+  },
   drawNode(node, id, scene, look) {
     const state = look.off.get(id),
       leads = look.leader === id,
       asks = look.candidates.includes(id),
       writes = look.writer === id;
     const { term, last } = look.nodes[id],
-      isCutOff = look.links.get([id, look.leader].sort((a, b) => a - b).join("-")) === "cut";
-    const role =
-      state === "down"
-        ? "off"
-        : state === "paused"
-          ? "frozen"
-          : writes
-            ? "writes"
-            : asks
-              ? "asks for votes"
-              : leads
-                ? scene.kind === "round" && !look.isDecided && look.stage !== "before"
-                  ? "waits for votes"
-                  : "leads"
-                : isCutOff || (look.leader === null && !data.live?.isForeign)
-                  ? "waits for a leader"
-                  : look.skewed.has(id)
-                    ? "wrong clock"
-                    : "";
-    const voted = look.votes.has(id) ? "yes" : look.refused.has(id) ? "no" : "",
+      role = this.roleOf(id, scene, look);
+    const voted = look.votes.has(id) ? "vote" : look.refused.has(id) ? "refusal" : "",
       round = scene.kind === "round" ? scene.number : (run.roundBefore(scene.start)?.number ?? 0);
     const is = [state, leads, asks, writes, role, voted, last, round, term, scene.kind, look.isWritten].join();
     if (is === node.was) return; // most frames change no node
     node.was = is;
-    node.g.setAttribute(
-      "class",
-      ["node", state === "down" && "off", state === "paused" && "frozen", leads && "leading", asks && "standing"]
-        .filter(Boolean)
-        .join(" "),
-    );
+    const classes = { off: state === "down", frozen: state === "paused", leading: leads, standing: asks };
+    for (const name in classes) node.g.classList.toggle(name, classes[name]);
     node.g.setAttribute("aria-label", `Node ${id}${role ? `, ${role}` : ""}, term ${term}`);
     node.crown.style.display = leads ? "" : "none";
     node.halo.style.display = writes ? "" : "none";
@@ -179,10 +160,7 @@ const ring = {
     const rows = this.svg.clientWidth < 600 ? labels : [labels.join(" · ")]; // one long row would run off a phone
     node.role.replaceChildren(...rows.map((text, row) => shape("tspan", { x: 0, dy: row ? "1.15em" : 0 }, null, text)));
     node.badge.replaceChildren();
-    if (voted) {
-      const mark = shape("g", { class: voted === "yes" ? "vote" : "refusal" }, node.badge);
-      TRAVELLERS[voted === "yes" ? "vote" : "refusal"](mark);
-    }
+    if (voted) TRAVELLERS[voted](shape("g", { class: voted }, node.badge));
     this.drawLog(node, round, last, scene.kind === "round" && !look.isWritten);
   },
   // The end of its log: a square a round, filled if the node has it on disk.
@@ -196,18 +174,8 @@ const ring = {
       top = this.size * 0.38;
     const end = run.rounds.findLastIndex((one) => one.number <= round) + 1;
     for (const [k, { number }] of run.rounds.slice(Math.max(0, end - many), end).entries()) {
-      shape(
-        "rect",
-        {
-          x: left + k * step,
-          y: top,
-          width: side,
-          height: side,
-          rx: 2,
-          class: number <= last ? (number === round && isUnderWay ? "has" : "done") : "",
-        },
-        node.log,
-      );
+      const state = number <= last ? (number === round && isUnderWay ? "has" : "done") : "";
+      shape("rect", { x: left + k * step, y: top, width: side, height: side, rx: 2, class: state }, node.log);
     }
   },
   fly(look, scene, ms) {
@@ -242,19 +210,11 @@ const ring = {
       const far = way.gap + Math.max(0, long - 2 * way.gap) * (calm.matches ? 0.5 : eased),
         dx = (u - x) / long,
         dy = (v - y) / long;
-      dot.g.setAttribute(
-        "transform",
-        `translate(${(x + dx * far).toFixed(1)} ${(y + dy * far).toFixed(1)}) scale(${Math.max(0.6, Math.min(1.1, this.size / 48)).toFixed(2)})`,
-      );
-      const begin = way.gap,
-        end = calm.matches ? long - way.gap : far;
-      for (const [key, value] of [
-        ["x1", x + dx * begin],
-        ["y1", y + dy * begin],
-        ["x2", x + dx * end],
-        ["y2", y + dy * end],
-      ])
-        dot.trail.setAttribute(key, value.toFixed(1));
+      const at = (distance) => [(x + dx * distance).toFixed(1), (y + dy * distance).toFixed(1)],
+        scale = Math.max(0.6, Math.min(1.1, this.size / 48)).toFixed(2),
+        [[x1, y1], [x2, y2]] = [at(way.gap), at(calm.matches ? long - way.gap : far)];
+      set(dot.g, { transform: `translate(${at(far).join(" ")}) scale(${scale})` });
+      set(dot.trail, { x1, y1, x2, y2 });
     });
   },
   ends({ from, to }) {

@@ -6,21 +6,23 @@ const make = (name, text, attributes = {}) => {
   for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
   return made;
 };
+const makeButton = (text, onclick, attributes) =>
+  Object.assign(make("button", text, { type: "button", ...attributes }), { onclick });
 const data = JSON.parse($("data").textContent);
 const MOST_ROUNDS = 20000; // a page that stays open for days thins out its oldest rounds
 
-const inFives = (flat) => {
-  const arrows = [];
-  for (let i = 0; i < flat.length; i += 5)
-    arrows.push({
-      kind: data.kinds[flat[i]],
-      from: flat[i + 1],
-      to: flat[i + 2],
-      start: flat[i + 3],
-      end: flat[i + 3] + flat[i + 4],
-    });
-  return arrows;
-};
+const rowsOf = (flat, size) => Array.from({ length: flat.length / size }, (_, i) => flat.slice(i * size, (i + 1) * size));
+const arrowOf = ([kind, from, to, start, took]) => ({ kind: data.kinds[kind], from, to, start, end: start + took });
+const holdOf = ([node, start, took, turn, upto, attempt, sure]) => ({
+  node,
+  start,
+  end: start + took,
+  turn,
+  upto,
+  attempt,
+  sure,
+});
+const inFives = (flat) => rowsOf(flat, 5).map(arrowOf);
 
 class Round {
   constructor([number, start, took, state, leader, term, count, arrows, holds, marks, lines]) {
@@ -39,14 +41,7 @@ class Round {
     );
   }
   get holds() {
-    if (!this.unfoldedHolds) {
-      this.unfoldedHolds = [];
-      for (let i = 0; i < this.flatHolds.length; i += 7) {
-        const [node, start, took, turn, upto, attempt, sure] = this.flatHolds.slice(i, i + 7);
-        this.unfoldedHolds.push({ node, start, end: start + took, turn, upto, attempt, sure });
-      }
-    }
-    return this.unfoldedHolds;
+    return (this.unfoldedHolds ??= rowsOf(this.flatHolds, 7).map(holdOf));
   }
 }
 
@@ -100,17 +95,9 @@ const run = {
         if (band.links.length && band.lane === down.lane && band.start < down.start) band.end = Math.min(band.end, down.start);
   },
   broke(rows) {
-    this.violations = rows.map(([rule, start, took, round, text]) => ({
-      kind: "violation",
-      rule,
-      start,
-      end: start + took,
-      round,
-      text,
-      nodes: [],
-      arrows: [],
-      holds: [],
-    }));
+    this.violations = rows.map(([rule, start, took, round, text]) =>
+      Object.assign(new Moment([start, took, "violation", [], undefined, text, []]), { rule, round }),
+    );
   },
   arrange(end) {
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);

@@ -124,12 +124,10 @@ class Chronicle:
         for event in self._open:
             heard[event.round] = max(heard.get(event.round, 0.0), event.heard)
         ready = {}
-        for index in sorted(heard):
-            trace, quiet = recording.traces.get(index), now - heard[index]
-            if trace is None or ((quiet < SETTLED or trace.state != "written") and quiet < GIVEN_UP):
-                if trace is not None:
-                    break  # later ones wait, so that rows are in order
-                continue
+        for index in sorted(heard.keys() & recording.traces.keys()):
+            trace = recording.traces[index]
+            if now - heard[index] < (SETTLED if trace.state == "written" else GIVEN_UP):
+                break  # later ones wait, so that rows are in order
             ready[index] = trace
         return ready
 

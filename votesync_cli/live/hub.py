@@ -29,7 +29,7 @@ class Hub:
         self.proof: dict[str, Any] | None = None
         self.lesson: dict[str, Any] | None = None
         self.violations: list[list[Any]] = []
-        self.loop: asyncio.AbstractEventLoop | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # that of the viewers, once there is one
         self._viewers: set[asyncio.Queue[str | None]] = set()
 
     @property
@@ -64,15 +64,13 @@ class Hub:
         """A broken rule, at the round that its counterexample names, or now."""
         shown = row.get("counterexample") or {}
         named = [vote["round"] for vote in shown.get("votes") or () if isinstance(vote.get("round"), int)]
-        round_row = next((candidate for candidate in list(self.chronicle.rows) if candidate[0] in named), None)
-        start, took, number = (
-            (round_row[1], round_row[2], round_row[0]) if round_row is not None else (self.chronicle.end, 0, None)
-        )
+        rounds = (candidate[:3] for candidate in list(self.chronicle.rows) if candidate[0] in named)
+        number, start, took = next(rounds, [None, self.chronicle.end, 0])
         return [row["rule"], start, took, number, shown.get("what") or row["detail"]]
 
     def _call(self, text: str) -> None:
-        if self.loop is not None and not self.loop.is_closed():
-            self.loop.call_soon_threadsafe(self._tell, text)
+        if self._loop is not None and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(self._tell, text)
 
     # --- in the loop ---
 
@@ -92,6 +90,7 @@ class Hub:
     async def stream(self, after: int) -> AsyncIterator[str]:
         """All that comes, from the round behind `after` on."""
         own: asyncio.Queue[str | None] = asyncio.Queue()
+        self._loop = asyncio.get_running_loop()
         self._viewers.add(own)
         try:
             rows = [row for row in list(self.chronicle.rows) if row[0] > after]

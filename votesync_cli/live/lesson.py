@@ -9,19 +9,20 @@ from typing import Any
 
 from votesync_cli.common import Common
 from votesync_cli.errors import CommandFailed
+from votesync_cli.jsonlines import pick
 from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, PROOF, DemoStep
 from votesync_cli.live import command
 
 MOST_OUTPUT = 1500  # characters
 
-Stage = Callable[[], tuple[list[int], int]]  # the nodes that run, and the one that leads
+Standing = Callable[[], tuple[list[int], int]]  # the nodes that run, and the one that leads
 
 
 class Lesson:
     """One lesson at a time; `tell` gets what everybody sees, None at the end."""
 
-    def __init__(self, common: Common, stage: Stage, tell: Callable[[dict[str, Any] | None], None]) -> None:
-        self._common, self._stage, self._tell = common, stage, tell
+    def __init__(self, common: Common, standing: Standing, tell: Callable[[dict[str, Any] | None], None]) -> None:
+        self._common, self._standing, self._tell = common, standing, tell
         self._steps: Sequence[DemoStep] = ()
         self._number = 0
         self.shown: dict[str, Any] | None = None
@@ -29,11 +30,11 @@ class Lesson:
     def order(self, op: str, name: str = "") -> dict[str, str]:
         """`start` a lesson, `do` the step that is shown, go on to the `next` one, or `end` it.
 
-        Raises: CommandFailed, and what `stage` raises.
+        Raises: CommandFailed, and what `standing` raises.
         """
         state = self.shown["state"] if self.shown is not None else ""
         if op == "start" and name in DEMOS:
-            ids, leader = self._stage()
+            ids, leader = self._standing()
             seats = dict(zip(DEMO_SEATS, [leader, *(node for node in ids if node != leader)], strict=False))
             if len(seats) < len(DEMO_SEATS):
                 raise CommandFailed("A lesson needs three running nodes at least.", "Click on Heal first.")
@@ -52,16 +53,8 @@ class Lesson:
         return {}
 
     def _show(self, state: str, output: str = "") -> None:
-        step = self._steps[self._number]
-        self.shown = {
-            "number": self._number + 1,
-            "steps": len(self._steps),
-            "state": state,
-            "words": step.words,
-            "command": step.command,
-            "look": step.look,
-            "output": output,
-        }
+        step = pick(self._steps[self._number], "words", "command", "look")
+        self.shown = {"number": self._number + 1, "steps": len(self._steps), "state": state, **step, "output": output}
         self._tell(self.shown)
 
 

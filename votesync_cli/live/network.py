@@ -65,12 +65,13 @@ def invitation(guests: str | None, port: int) -> dict[str, Any]:
     return {"guests": url, "code": [len(rows), path]}
 
 
-def serve(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None]) -> None:
+def serve(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None] | None) -> None:
     """Serve until Ctrl-C. `on_exit` ends the streams, which would keep the server waiting."""
 
     class Server(uvicorn.Server):
         async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-            on_exit()
+            if on_exit:
+                on_exit()
             await super().shutdown(sockets)
 
     config = uvicorn.Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False)

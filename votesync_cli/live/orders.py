@@ -22,15 +22,11 @@ ELECTION = 5.0  # seconds
 MOST_WORDS = 64
 
 
-def run_order(common: Common, verb: str, words: Sequence[str]) -> dict[str, str]:
+def run_order(common: Common, verb: str, words: Sequence[str]) -> str:
     """Do what somebody clicked on; returns what was done.
 
     Raises: VotesyncError.
     """
-    return {"text": _order(common, verb, words)}
-
-
-def _order(common: Common, verb: str, words: Sequence[str]) -> str:
     match verb, words:
         case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
             return " ".join(f"{result.text}." for result in act_on(common, verb, words))

@@ -10,26 +10,30 @@ import socket
 import sys
 import time
 import webbrowser
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
+from starlette.types import ASGIApp
 
 from votesync_cli.actions.pages import diagram_of, page_with, run_page, votes_to_draw
 from votesync_cli.commands.up import up
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import compose_file, open_engine, read_project, running_nodes
+from votesync_cli.engines.context import compose_file, open_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
-from votesync_cli.insight.timeline.diagram import ARROWS
+from votesync_cli.insight.timeline.diagram import Lane, Timeline
+from votesync_cli.insight.timeline.page import run_data
+from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command, orders
 from votesync_cli.live.chronicle import Chronicle
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.hub import Hub
 from votesync_cli.live.lesson import Lesson, offered
-from votesync_cli.live.server import Doings, Pages
+from votesync_cli.live.server import Doings, LiveHandlers, page_app
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.watch import FileChecker, VoteWatcher
 from votesync_cli.progress import say
@@ -71,12 +75,12 @@ def live(
     with bound, contextlib.ExitStack() as after:
         if run is not None:
             text = recorded_page(common, run)
-            pages = Pages(guard, None, None, lambda: text, {})
+            app, on_exit = page_app(guard, lambda: text), None
         else:
-            pages = after.enter_context(_running(common, guard, network.invitation(guests, number)))
+            app, on_exit = after.enter_context(_running(common, guard, network.invitation(guests, number)))
             own += f"#key={guard.key}"
         _announce(common, own, f"http://{guests}:{number}/" if guests else "", opened=open_)
-        network.serve(pages.app(), bound, pages.close)
+        network.serve(app, bound, on_exit)
     return 0
 
 
@@ -100,28 +104,23 @@ def _announce(common: Common, own: str, guests: str, *, opened: bool) -> None:
 
 
 @contextlib.contextmanager
-def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterator[Pages]:
-    """The page of the running cluster, which is started if there is none.
+def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
+    """The page of the running cluster, which is started if there is none, and what sends its viewers away.
 
     Raises: VotesyncError.
     """
     _start(common)
-    project = read_project(common)
-    with open_engine(common, project) as engine:
+    with open_project(common) as (engine, project):
         running_nodes(engine, project)
         chronicle = Chronicle(SharedText(project.output).between, [node.id for node in project.nodes])
         hub = Hub(chronicle)
         votes, proof = VoteWatcher(engine, project, chronicle, hub.on_news), FileChecker(common, project, hub.on_verdict)
         lesson = Lesson(common, lambda: orders.standing(common), hub.on_lesson)
-        doings = Doings(
-            lambda verb, words: orders.run_order(common, verb, words),
-            lambda session, text: _write(common, votes, session, text),
-            lesson.order,
-        )
+        doings = Doings(partial(orders.run_order, common), partial(_write, common, votes), lesson.order)
         for thread in (votes, proof):
             thread.start()
         try:
-            yield Pages(guard, hub, doings, lambda: _page(project, engine, hub), invitation)
+            yield page_app(guard, partial(_page, project, engine, hub), LiveHandlers(guard, hub, doings, invitation)), hub.close
         finally:
             votes.is_over.set()
             proof.is_over.set()
@@ -130,8 +129,7 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
 def _start(common: Common) -> None:
     """Start the cluster, unless some of its nodes run."""
     if compose_file(common).exists():
-        project = read_project(common)
-        with open_engine(common, project) as engine, contextlib.suppress(CommandFailed):
+        with open_project(common) as (engine, project), contextlib.suppress(CommandFailed):
             running_nodes(engine, project)
             return
     say("There is no cluster here. Starting one.")
@@ -145,7 +143,7 @@ def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[
     """
     since = time.time()
     done = command.run(common, ["send", "--json", "--timeout", "15", *(["--session", session] if session else []), "--", text])
-    answers = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
+    answers = list(json_objects(done.stdout.splitlines()))
     if answers and answers[0].get("ok"):
         number, offset = answers[0].get("round"), answers[0].get("offset")
         return {"round": number, "offset": offset, "rows": votes.rows_of_message(number, text, since) if number else []}
@@ -154,17 +152,11 @@ def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[
 
 
 def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
-    chronicle, picture = hub.chronicle, hub.chronicle.picture
-    nodes = [f"node {node.id}" for node in project.nodes]
-    data = {
-        "title": project.name,
+    chronicle, lanes = hub.chronicle, [Lane("node", str(node.id)) for node in project.nodes]
+    empty = Timeline(lanes, len(lanes), began=chronicle.picture.began or time.time())
+    data = run_data(empty, project.name) | {
         "path": str(from_here(project.output)),
-        "lanes": nodes,
-        "nodes": len(nodes),
-        "kinds": ARROWS,
-        "began": picture.began or time.time(),
         "end": chronicle.end,
-        "notes": [],
         "rounds": list(chronicle.rows),
         "between": chronicle.between,
         "violations": hub.violations,

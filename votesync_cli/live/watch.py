@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import sys
 import threading
@@ -19,6 +18,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import whole_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command
 from votesync_cli.live.chronicle import Chronicle, News
 from votesync_cli.live.text import SharedText
@@ -113,7 +113,7 @@ class FileChecker(threading.Thread):
                 continue
             began, checked = _effort(), state
             done = command.run(self._common, ["verify", "--json"], nice=2 * NICE)
-            if rows := [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]:
+            if rows := list(json_objects(done.stdout.splitlines())):
                 self._tell(rows)
             self.is_over.wait(max(LEAST, AGAIN * (_effort() - began)))
 

@@ -104,6 +104,25 @@ def test_a_node_that_is_cut_off_keeps_its_term_and_its_log(page, cluster):
     expect(page.locator("#ring .link.cut")).to_have_count(0, timeout=PATIENCE)
 
 
+@pytest.mark.long
+def test_split_the_vote_kills_the_leader_on_slow_links_and_a_new_one_is_elected(page, cluster):
+    """Whether the vote does split is chance, so that is not asserted."""
+
+    def leaders():
+        return {row["node"]: row["term"] for row in cluster.status() if row.get("role") == "leader"}
+
+    until(lambda: len(leaders()) == 1 and all(row.get("healthy") for row in cluster.status()), "the cluster to be whole")
+    with page.expect_response("**/act") as order:
+        page.locator("text=Split the vote").click()
+    (dead,) = [row["node"] for row in cluster.status() if row["state"] == "exited"]
+    assert order.value.json()["text"].startswith(f"Killed node {dead} while all links are slow")
+    expect(page.locator("#say")).to_contain_text("It was the leader", timeout=PATIENCE)
+    assert any("take 300 ms longer" in text for text in page.evaluate("votesync.run.moments.map((moment) => moment.text)"))
+    until(lambda: leaders() and not any(row.get("faults") for row in cluster.status()), "a new leader, and fast links again")
+    page.locator("#orders >> text=Heal").click()
+    until(lambda: all(row["state"] == "running" for row in cluster.ps()), "all nodes to run")
+
+
 def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page):
     for choice, frozen in (("Freeze it", 1), ("Resume it", 0)):
         page.locator("[data-node='1']").press("Enter")
