@@ -17,11 +17,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner, Result
 
+from tests import cli
 from tests.unit.run_maker import RunMaker, story
 from tests.waiting import LIMIT
-from votesync_cli.app import app
 from votesync_cli.runs import store
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -34,14 +33,18 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return story().keep(tmp_path / "run")
 
 
-def votesync(*arguments: object) -> Result:
-    return CliRunner().invoke(app, [str(argument) for argument in arguments])
+def votesync(*arguments: object, code: int = 0):
+    return cli.votesync(".", *map(str, arguments), code=code)
+
+
+def rounds_drawn(*arguments: object) -> set[int]:
+    rows = map(json.loads, votesync("timeline", *arguments, "--json").stdout.splitlines())
+    return {row.get("round") for row in rows} - {None}
 
 
 @pytest.mark.parametrize("what", ["13", "L14", "3:2", "r4"])
 def test_a_line_a_message_and_a_round_give_the_same_explanation(run: Path, what: str) -> None:
     done = votesync("explain", what, "--run", run)
-    assert done.exit_code == 0, done.stderr
     assert "It waited longest for node 3, whose turn stalled: 250ms" in done.stdout
 
 
@@ -53,19 +56,21 @@ def test_json_is_one_object(run: Path) -> None:
 
 @pytest.mark.parametrize(
     ("what", "code", "says"),
-    [("99", 3, "no block or separator on line 99"), ("r99", 3, "rounds 2 to 6"), ("9:1", 3, "Message 1 of client 9"),
-     ("x", 2, "is not a line, a round or a message"), ("0", 2, "is not a line")],
-)  # fmt: skip
+    [
+        ("99", 3, "no block or separator on line 99"),
+        ("r99", 3, "rounds 2 to 6"),
+        ("9:1", 3, "Message 1 of client 9"),
+        ("x", 2, "is not a line, a round or a message"),
+        ("0", 2, "is not a line"),
+    ],
+)
 def test_a_missing_item_is_reported_with_the_available_ones(run: Path, what: str, code: int, says: str) -> None:
-    done = votesync("explain", what, "--run", run)
-    assert done.exit_code == code
+    done = votesync("explain", what, "--run", run, code=code)
     assert says in done.stderr
-    assert "Traceback" not in done.stderr
 
 
-def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path: Path) -> None:
     """Node 0 proposes three rounds that nobody hears; two leaders begin their terms in the place of the first two."""
-    monkeypatch.chdir(tmp_path)
     maker = RunMaker()
     maker.round(maker.send("1", 1))
     for place, index in enumerate((3, 4, 5)):
@@ -83,31 +88,29 @@ def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path: 
     row = json.loads(votesync("explain", "r5", "--run", run, "--json").stdout)
     assert (row["file"]["first_line"], row["file"]["last_line"]) == (4, 6)
     assert "Another version of it, proposed in term 1, was never decided and got replaced." in row["why"]
-    assert "begins its term is not logged" in votesync("explain", "r1", "--run", run).stderr
+    assert "begins its term is not logged" in votesync("explain", "r1", "--run", run, code=3).stderr
 
 
 def test_without_vote_logs_the_position_and_the_missing_evidence_are_shown(run: Path) -> None:
     for log in (run / "votes").iterdir():
         log.unlink()
     done = votesync("explain", "2:1", "--run", run)
-    assert done.exit_code == 0
     assert "There are no vote logs" in done.stdout
-    assert votesync("timeline", "--run", run).exit_code == 3
+    votesync("timeline", "--run", run, code=3)
 
 
 def test_logs_and_histories_can_be_given_separately(run: Path) -> None:
     done = votesync("explain", "r4", "--votes", run / "votes", "--history", run / "history")
-    assert done.exit_code == 0, done.stderr
     assert "whose turn stalled" in done.stdout
-    assert votesync("explain", "r4", "--run", run / "nowhere").exit_code == 2
+    votesync("explain", "r4", "--run", run / "nowhere", code=2)
 
 
 @pytest.fixture
 def gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A project whose cluster was removed, with two recorded runs; the second one continued the file of the first."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "lab")
-    assert votesync("generate", "--nodes", 5).exit_code == 0
+    (tmp_path / ".env").write_text("COMPOSE_PROJECT_NAME=lab\n")
+    votesync("generate", "--nodes", 5)
     maker, at = RunMaker(), datetime(2026, 11, 24, tzinfo=UTC)
     continues, begins = "", 0
     for _ in range(2):
@@ -125,15 +128,13 @@ def gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize("line", [1, 9])
 def test_after_down_the_recorded_runs_explain_each_line(gone: Path, line: int) -> None:
     done = votesync("explain", line)
-    assert done.exit_code == 0, done.stderr
     assert "was proposed by node 0" in done.stdout
     assert "recorded run 2026-11-24T01-00-00Z" in done.stderr
 
 
 def test_after_down_the_last_run_is_drawn(gone: Path) -> None:
-    rows = [json.loads(line) for line in votesync("timeline", "--json").stdout.splitlines()]
-    assert {row["round"] for row in rows[1:] if row.get("round") is not None} == {3}
-    assert votesync("report", "--markdown", "report.md").exit_code == 0
+    assert rounds_drawn() == {3}
+    votesync("report", "--markdown", "report.md")
     page = (gone / "report.md").read_text("utf-8")
     assert "no vote logs" not in page
     assert "The file was started in run 2026-11-24T00-00-00Z" in page
@@ -144,14 +145,13 @@ def test_torn_and_foreign_lines_are_skipped(run: Path) -> None:
     log.write_text("Traceback (most recent call last):\n" + log.read_text("utf-8") + '{"ts": 1, "ev', "utf-8")
     history = run / "history" / "client_3.jsonl"
     history.write_text(history.read_text("utf-8") + '[1]\n{"event":"invoke","session":3}\nnonsense', "utf-8")
-    assert votesync("explain", "3:2", "--run", run).exit_code == 0
-    assert votesync("timeline", "--run", run, "--clients").exit_code == 0
+    votesync("explain", "3:2", "--run", run)
+    votesync("timeline", "--run", run, "--clients")
 
 
 def test_diagrams_are_written_atomically_and_reported_on_stderr(run: Path, tmp_path: Path) -> None:
     files = {kind: tmp_path / f"out.{kind}" for kind in ("svg", "html", "shiviz")}
     done = votesync("timeline", "--run", run, *(word for kind, path in files.items() for word in (f"--{kind}", path)))
-    assert done.exit_code == 0, done.stderr
     assert done.stdout == ""
     assert files["svg"].read_text("utf-8").endswith("</svg>\n")
     assert "http://" not in files["html"].read_text("utf-8")
@@ -160,29 +160,26 @@ def test_diagrams_are_written_atomically_and_reported_on_stderr(run: Path, tmp_p
 
 @pytest.mark.parametrize("rounds", ["x", "..", "", "4..x"])
 def test_an_invalid_range_of_rounds_is_rejected(run: Path, rounds: str) -> None:
-    assert votesync("timeline", "--run", run, "--rounds", rounds).exit_code == 2
+    votesync("timeline", "--run", run, "--rounds", rounds, code=2)
 
 
 @pytest.mark.parametrize(
     ("rounds", "code", "says"), [("70-90", 3, "rounds 2 to 6"), ("5", 3, "cover rounds 5"), ("4..x", 2, "10..20")]
 )
 def test_rounds_that_are_not_there_are_no_empty_page(run: Path, rounds: str, code: int, says: str) -> None:
-    done = votesync("timeline", "--run", run, "--rounds", rounds, "--html", run / "page.html")
-    assert done.exit_code == code
+    done = votesync("timeline", "--run", run, "--rounds", rounds, "--html", run / "page.html", code=code)
     assert says in done.stderr
     assert not (run / "page.html").exists()
 
 
 @pytest.mark.parametrize(("rounds", "kept"), [("3..4", {3, 4}), ("4", {4}), ("4..", {4, 6}), ("..3", {2, 3})])
 def test_a_range_of_rounds_can_be_selected(run: Path, rounds: str, kept: set[int]) -> None:
-    rows = [json.loads(line) for line in votesync("timeline", "--run", run, "--rounds", rounds, "--json").stdout.splitlines()]
-    assert {row["round"] for row in rows[1:] if row.get("round") is not None} == kept
+    assert rounds_drawn("--run", run, "--rounds", rounds) == kept
 
 
 def test_the_last_rounds_can_be_selected(run: Path) -> None:
-    rows = [json.loads(line) for line in votesync("timeline", "--run", run, "-n", 2, "--json").stdout.splitlines()]
-    assert {row["round"] for row in rows[1:] if row.get("round") is not None} == {4, 6}
-    assert votesync("timeline", "--run", run, "-n", 0).exit_code == 2
+    assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
+    votesync("timeline", "--run", run, "-n", 0, code=2)
 
 
 def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(tmp_path: Path) -> None:
@@ -192,8 +189,7 @@ def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(
         told: dict[str, Any] = {"first": index, "round": index, "digest": f"new{index}", "ok": True, "reason": "yes"}
         maker.say(4, "vote", at=maker.now + index, **told, persist_us=300)
     run = maker.keep(tmp_path / "run")
-    rows = [json.loads(line) for line in votesync("timeline", "--run", run, "-n", 2, "--json").stdout.splitlines()]
-    assert {row["round"] for row in rows[1:] if row.get("round") is not None} == {4, 6}
+    assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
 
 
 def test_no_color_and_plain_print_plain_text(run: Path) -> None:
@@ -204,45 +200,25 @@ def test_no_color_and_plain_print_plain_text(run: Path) -> None:
 def test_an_invalid_verdict_is_rejected(run: Path, tmp_path: Path) -> None:
     verdict = tmp_path / "verdict.jsonl"
     verdict.write_text("{}\n", "utf-8")
-    done = votesync("timeline", "--run", run, "--verdict", verdict)
-    assert done.exit_code == 2
+    done = votesync("timeline", "--run", run, "--verdict", verdict, code=2)
     assert "votesync verify --json" in done.stderr
 
 
-def test_a_terminal_gets_a_scrollable_view_until_q(run: Path) -> None:
-    leading, following = pty.openpty()
-    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "PYTHONPATH": str(ROOT)}
-    environment.pop("NO_COLOR", None)
-    command = [sys.executable, "-m", "votesync_cli", "timeline", "--run", str(run)]
-    process = subprocess.Popen(command, stdin=following, stdout=following, stderr=following, env=environment)
-    os.close(following)
-    try:
-        seen = _read_until(leading, b"seconds")
-        assert b"\x1b[?1049h" in seen  # another screen, so that what was there before comes back
-        os.write(leading, b"G")
-        assert b"r6" in _read_until(leading, b"fully written, up to byte 772")
-        os.write(leading, b"q")
-        seen = _read_until(leading, b"\x1b[?1049l")
-        assert process.wait(30) == 0
-    finally:
-        process.kill()
-        process.wait()
-        os.close(leading)
-
-
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_ends_a_full_screen_view_and_restores_the_terminal(run: Path, number: signal.Signals) -> None:
+@pytest.mark.parametrize(("number", "code"), [(None, 0), (signal.SIGINT, 130), (signal.SIGTERM, -15), (signal.SIGHUP, -1)])
+def test_a_terminal_gets_a_scrollable_view_and_is_restored_after_q_or_a_signal(run: Path, number, code: int) -> None:
     leading, following = pty.openpty()
     before = termios.tcgetattr(following)
-    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "PYTHONPATH": str(ROOT)}
+    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "NO_COLOR": "", "PYTHONPATH": str(ROOT)}
     command = [sys.executable, "-m", "votesync_cli", "timeline", "--run", str(run)]
     process = subprocess.Popen(command, stdin=following, stdout=following, stderr=following, env=environment)
     try:
-        _read_until(leading, b"seconds")
+        assert b"\x1b[?1049h" in _read_until(leading, b"seconds")  # another screen, so that what was there before comes back
         assert termios.tcgetattr(following) != before
-        process.send_signal(number)
+        os.write(leading, b"G")
+        assert b"r6" in _read_until(leading, b"fully written, up to byte 772")
+        process.send_signal(number) if number else os.write(leading, b"q")
         _read_until(leading, b"\x1b[?1049l")
-        assert process.wait(LIMIT) == (130 if number == signal.SIGINT else -number)
+        assert process.wait(LIMIT) == code
         assert termios.tcgetattr(following) == before
     finally:
         process.kill()
@@ -252,12 +228,9 @@ def test_a_signal_ends_a_full_screen_view_and_restores_the_terminal(run: Path, n
 
 
 def _read_until(descriptor: int, wanted: bytes) -> bytes:
-    out, limit = b"", time.monotonic() + 60
+    out, limit = b"", time.monotonic() + LIMIT
     while wanted not in out:
         assert time.monotonic() < limit, out
         if select.select([descriptor], [], [], 0.5)[0]:
-            try:
-                out += os.read(descriptor, 65536)
-            except OSError:
-                break
+            out += os.read(descriptor, 65536)
     return out

@@ -2,54 +2,46 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
-import queue
 import subprocess
 import sys
-import threading
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import story
-from tests.unit.votelog_maker import LogMaker
-from tests.waiting import LIMIT
+from tests.unit.votes_reading import formed
+from tests.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.runs.following import LogThread
 from votesync_cli.views.follow import LastRounds, Show, follow_logs, read_all
 from votesync_cli.views.terminal import reader_is_gone
-from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 
 
 def made(rounds: int = 3) -> list[LogLine]:
-    maker = LogMaker(3)
-    maker.elect(0)
+    maker = formed(3)
     maker.burst(rounds)
     return [LogLine(f"cluster_sync_{event['node'] + 1}", encode(event).decode()) for event in maker.merged()]
 
 
-class Kept:
+class Kept(list):
     """An output that keeps what it is told."""
 
-    def __init__(self) -> None:
-        self.told: queue.Queue[Item] = queue.Queue()
-
-    def items(self, items: Sequence[Item]) -> None:
-        for item in items:
-            self.told.put(item)
+    items = list.extend
 
     def sampled(self, sampler: Sampler) -> None:
         raise AssertionError("a few rounds are not sampled")
 
     def rounds(self) -> list[int]:
-        return [item.round for item in list(self.told.queue) if isinstance(item, RoundView)]
+        return [item.round for item in self if isinstance(item, RoundView)]
 
 
 def show_to(output: Kept, keep: int | None = None) -> Show:
@@ -96,23 +88,16 @@ def test_rounds_that_were_written_after_the_leaders_log_was_read_are_left_out(wr
 
 def test_following_shows_rounds_before_the_logs_end() -> None:
     kept = Kept()
-    end = threading.Event()
 
     def lines() -> Iterator[LogLine]:
         yield from made()
-        assert end.wait(LIMIT)
+        with contextlib.suppress(AssertionError):  # the logs have to end in any case
+            until(lambda: kept.rounds() == [2, 3, 4], "the rounds to be shown")
+        early.extend(kept.rounds())
 
-    def watch() -> None:
-        until = time.monotonic() + LIMIT
-        while kept.rounds() != [2, 3, 4] and time.monotonic() < until:
-            end.wait(0.01)
-        end.set()
-
-    watcher = threading.Thread(target=watch)
-    watcher.start()
+    early = []
     assert follow_logs(lines(), show_to(kept), Sampler(), sample=True) == 0
-    watcher.join(LIMIT)
-    assert kept.rounds() == [2, 3, 4]
+    assert early == [2, 3, 4]
 
 
 def test_the_last_rounds_of_a_finished_run_are_shown() -> None:
@@ -137,10 +122,7 @@ def test_an_endless_stream_of_lines_does_not_block_the_output() -> None:
 
     reader = LogThread(lines(), Sampler())
     reader.start()
-    began = time.monotonic()
-    got = sum(1 for _ in reader.lines(0.1))
-    assert got > 0
-    assert time.monotonic() - began < LIMIT
+    until(lambda: list(reader.lines(0.1)), "a look at the lines to end with some")
 
 
 def test_a_closed_pipe_is_detected() -> None:
@@ -178,7 +160,6 @@ def test_json_into_head_ends_even_without_new_lines() -> None:
     with subprocess.Popen(
         [sys.executable, "-c", FOLLOWER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=root, text=True
     ) as process:
-        assert process.stdout is not None
         assert process.stderr is not None
         first = json.loads(process.stdout.readline())
         assert first["event"] == "start"

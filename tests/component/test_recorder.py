@@ -93,14 +93,11 @@ def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) ->
     assert opened.name == "2026-11-24T12-00-00Z"
     recorder.note_deed(lab, "kill", "cluster_sync_1")
     run = recorder.finish(engine, lab)
-    assert run is not None
     assert run.path == opened.path
     assert (run.state, run.messages, run.rounds, run.missing) == ("kept", 3, 3, ())
-    assert files(run) == {
-        "run.json", "settings.json", "compose.yml", "faults.jsonl", "output.txt", "history/client_1.jsonl",
-        "votes/cluster_sync_1.log", "votes/cluster_sync_2.log", "clients/client_1.log",
-        "journals/cluster_sync_1/journal/00000001.log", "journals/cluster_sync_2/journal/00000001.log",
-    }  # fmt: skip
+    logs = {"votes/cluster_sync_1.log", "votes/cluster_sync_2.log", "clients/client_1.log", "history/client_1.jsonl"}
+    journals = {f"journals/cluster_sync_{number}/journal/00000001.log" for number in (1, 2)}
+    assert files(run) == {"run.json", "settings.json", "compose.yml", "faults.jsonl", "output.txt", *logs, *journals}
     assert (run.path / "votes" / "cluster_sync_2.log").read_text().splitlines()[-1] == "line 19 of cluster_sync_2"
     assert (run.path / "journals" / "cluster_sync_1" / "journal" / "00000001.log").stat().st_size == 4096
     settings = json.loads((run.path / "settings.json").read_text())
@@ -115,7 +112,6 @@ def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) ->
 def test_a_run_whose_cluster_has_grown_is_complete(lab: ComposeProject, engine: Engine) -> None:
     recorder.opened(replace(lab, services=lab.nodes[:1]), "memory", {}, Beginning(NOON, 0))
     run = recorder.finish(engine, lab)
-    assert run is not None
     assert (run.nodes, store.has_all_votes(run)) == (2, True)
 
 
@@ -235,7 +231,6 @@ def test_an_interrupted_recording_is_detected_and_repaired(lab: ComposeProject, 
     (run.path / "run.json").write_text(json.dumps(marker))
     (run.path / ".new-1" / "votes").mkdir(parents=True)
     half = store.read(run.path)
-    assert half is not None
     assert half.state == "half"
     assert recorder.keep(engine, lab, end=True).state == "kept"
     assert not (run.path / ".new-1").exists()
@@ -274,7 +269,6 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab: Compo
     engine.calls.clear()
     raising.carry_out(again)
     assert engine.calls == [f"{verb} {one.name}" for one in lab.nodes for verb in ("stop", "remove", "create")]
-    assert begun.ended is not None
     logs = {path.name: path.read_text().count("\n") for path in (begun.ended.path / store.VOTES).iterdir()}
     assert logs == {"cluster_sync_1.log": 30, "cluster_sync_2.log": 30}
     assert not list(begun.ended.path.glob(f"{store.DRAFT}*"))

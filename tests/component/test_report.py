@@ -9,10 +9,9 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner, Result
 
+from tests import cli
 from tests.unit.run_maker import RunMaker, story
-from votesync_cli.app import app
 
 EVIL = '<img src=x onerror="alert(1)">'
 
@@ -24,8 +23,8 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return story().keep(tmp_path / "a run")
 
 
-def votesync(*arguments: object) -> Result:
-    return CliRunner().invoke(app, [str(argument) for argument in arguments])
+def votesync(*arguments: object, code: int = 0):
+    return cli.votesync(".", *map(str, arguments), code=code)
 
 
 class Page(HTMLParser):
@@ -62,7 +61,6 @@ class Page(HTMLParser):
 
 def test_the_report_is_written_into_the_run_and_its_path_printed(run: Path) -> None:
     done = votesync("report", "--run", run)
-    assert done.exit_code == 0, done.stderr
     assert f"Wrote {run / 'report.html'}" in done.stderr
     assert "passes 10 of 11 rules; not checked: agreement (8 blocks in 4 rounds)" in " ".join(done.stdout.split())
     page = Page(run / "report.html")
@@ -83,8 +81,7 @@ def test_output_files_can_be_chosen_and_json_alone_writes_none(run: Path, tmp_pa
 
 def test_a_page_that_cannot_be_written_is_reported_in_one_sentence(run: Path, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("", "utf-8")
-    done = votesync("report", "--run", run, "--html", tmp_path / "file" / "r.html")
-    assert done.exit_code == 4
+    done = votesync("report", "--run", run, "--html", tmp_path / "file" / "r.html", code=4)
     assert "Cannot use" in done.stderr
 
 
@@ -131,37 +128,31 @@ def test_every_plot_and_diagram_has_a_text_alternative(run: Path) -> None:
 def test_missing_evidence_is_reported_in_its_section(run: Path, gone: tuple[str, ...], says: str, and_not: str) -> None:
     for name in gone:
         shutil.rmtree(run / name) if (run / name).is_dir() else (run / name).unlink()
-    done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
-    assert done.exit_code == 0, done.stderr
+    votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
     page, plain = Page(run / "r.html").text, (run / "r.md").read_text("utf-8")
     assert says in page
     assert and_not not in page
     assert says.split("'")[0] in plain
 
 
-def test_an_idle_cluster_has_a_report_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+def test_an_idle_cluster_has_a_report_too(tmp_path: Path) -> None:
     run = RunMaker().keep(tmp_path / "run")
-    done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
-    assert done.exit_code == 0, done.stderr
+    votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
     assert "No round was written" in Page(run / "r.html").text
     assert "NOT CHECKED" in (run / "r.md").read_text("utf-8")
 
 
-def test_without_evidence_there_is_no_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+def test_without_evidence_there_is_no_report(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
-    done = votesync("report", "--run", tmp_path / "empty")
-    assert done.exit_code == 3
+    done = votesync("report", "--run", tmp_path / "empty", code=3)
     assert "Nothing to report" in done.stderr
-    assert votesync("report", "--run", tmp_path / "nowhere").exit_code == 2
+    votesync("report", "--run", tmp_path / "nowhere", code=2)
 
 
 def test_torn_and_foreign_lines_are_passed_over(run: Path) -> None:
     for path in [*(run / "votes").iterdir(), *(run / "history").iterdir()]:
         path.write_bytes(b"\xff\xfe nonsense\n[1]\n" + path.read_bytes() + b'{"event":"vote","ts":1,"node":2,"tor')
     done = votesync("report", "--run", run)
-    assert done.exit_code == 0, done.stderr
     assert "passes 10 of 11 rules" in done.stdout
 
 
@@ -177,8 +168,9 @@ def broken(run: Path) -> None:
 
 def test_a_violation_is_shown_with_its_lines_and_a_diagram(run: Path) -> None:
     broken(run)
-    done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
-    assert done.exit_code == 0  # the report was made; verify is what judges
+    done = votesync(
+        "report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html"
+    )  # the report was made; verify is what judges
     assert "violates order" in done.stdout
     page = Page(run / "r.html")
     assert "FAIL" in page.text
@@ -188,8 +180,7 @@ def test_a_violation_is_shown_with_its_lines_and_a_diagram(run: Path) -> None:
     assert "Mensagem: client" in (run / "r.md").read_text("utf-8")
 
 
-def test_user_text_is_escaped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
+def test_user_text_is_escaped(tmp_path: Path) -> None:
     maker = story()
     maker.say(1, "refused", port="client", reason=EVIL, count=1)
     maker.fault(2, EVIL, 10_000)
@@ -201,8 +192,7 @@ def test_user_text_is_escaped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     (run / "history" / "evil.jsonl").write_text("\n".join(kept) + "\n", "utf-8")
     with (run / "output.txt").open("a", encoding="utf-8") as file:
         file.write(f"Container 0 \nMensagem: client 7 time: 5 - message: {EVIL}\n{EVIL}\n{'#' * 56}\n")
-    done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
-    assert done.exit_code == 0, done.stderr
+    votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
     page = Page(run / "r.html")
     assert "img" not in {tag for tag, _ in page.tags}
     assert "votesync report: <b> & co" in page.text

@@ -110,7 +110,6 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Path) -> None:
     first = pack_run(run, tmp_path / "one.tar.gz", force=False)
     moved = store.read(run.path.rename(tmp_path / run.name))
-    assert moved is not None
     (moved.path / store.MARKER).touch()
     (moved.path / store.MARKER).chmod(0o600)
     again = pack_run(moved, tmp_path / "two.tar.gz", force=False)
@@ -130,7 +129,6 @@ def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> Non
     before = {name: (run.path / name).read_bytes() for name, _ in store.files_of(run.path) if name != store.LOCK}
     assert {name: (out / name).read_bytes() for name, _ in store.files_of(out)} == before
     found = store.read(out)
-    assert found is not None
     assert found.to_json() == run.to_json()
 
 

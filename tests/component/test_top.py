@@ -50,20 +50,20 @@ class Voting(MemoryEngine):
         yield from (LogLine(name, line) for name in names for line in self.written[name])
 
 
-class Told(TopApp):
+class NotedApp(TopApp):
     """The app, which remembers its notifications: they do not stay on the screen."""
 
-    told = ""
+    notices = ""
 
     def notify(self, message: str, **more: Any) -> None:
-        self.told += f"{message}\n"
+        self.notices += f"{message}\n"
         super().notify(message, **more)
 
 
 class Seen:
     """What somebody sees who looks at the app, and does to it."""
 
-    def __init__(self, app: Told, pilot: Pilot[Any]) -> None:
+    def __init__(self, app: NotedApp, pilot: Pilot[Any]) -> None:
         self.app, self.pilot = app, pilot
 
     @property
@@ -80,8 +80,8 @@ class Seen:
 
     async def hears(self, *wanted: str) -> None:
         """Wait until notifications have said all of this."""
-        await self._until(lambda: self.app.told, wanted)
-        self.app.told = ""
+        await self._until(lambda: self.app.notices, wanted)
+        self.app.notices = ""
 
     async def _until(self, look: Callable[[], str], wanted: Sequence[str]) -> str:
         until = time.monotonic() + LIMIT
@@ -107,7 +107,7 @@ def drive(lab: Voting, project: ComposeProject, test: Test, size: tuple[int, int
     """Open the app on a terminal of this size, wait for the first votes, and run a test."""
 
     async def session() -> None:
-        app = Told(ClusterControls(Common(file=project.file), lab, project, 0.1))
+        app = NotedApp(ClusterControls(Common(file=project.file), lab, project, 0.1))
         async with app.run_test(size=size, notifications=True) as pilot:
             seen = Seen(app, pilot)
             await seen.sees("leader", "writers")
@@ -142,15 +142,8 @@ def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab: Voting, pro
             await seen.hears(f"{outcome} node 1")
 
     drive(lab, project, test)
-    assert [call.split()[0] for call in lab.calls if not call.startswith("lead")] == [
-        "kill",
-        "start",
-        "pause",
-        "unpause",
-        "stop",
-        "start",
-        "stop",
-    ]
+    verbs = [call.split()[0] for call in lab.calls if not call.startswith("lead")]
+    assert verbs == ["kill", "start", "pause", "unpause", "stop", "start", "stop"]
 
 
 def test_marked_nodes_are_meant_together(lab: Voting, project: ComposeProject) -> None:

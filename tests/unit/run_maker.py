@@ -90,41 +90,36 @@ class RunMaker:
             end = start + len(block) + (57 if place == len(rows) - 1 else 0)
             turns.append([row[2], 1, start, end])
         self.file += render_round(blocks)
-        ballot = self._vote(rows, offset, no)
-        self._write(turns, ballot, stalls=stalls)
+        ballot, late = self._vote(rows, offset, no)
+        self._write(turns, ballot, late, stalls=stalls)
         for _, session, _, seq in rows:
             self.now += 150
             self.note(session, "ok", seq=seq, round=self.index, offset=offset)
         return self.index
 
-    def _vote(self, rows: list[tuple[int, str, int, int]], offset: int, no: int | None) -> int:
+    def _vote(self, rows: list[tuple[int, str, int, int]], offset: int, no: int | None) -> tuple[int, dict[str, int]]:
         digest = hashlib.blake2b(f"{self.term}/{self.index}".encode(), digest_size=8).hexdigest()
         self.now += 2000
         start = self.now
         gathered = {str(row[2]): [1, row[0]] for row in rows}
-        self.say(
-            self.leader, "ballot", at=start + 900, round=self.index, digest=digest, count=len(rows), offset=offset,
-            size=len(self.file) - offset, messages=gathered,
-        )  # fmt: skip
+        content = {"count": len(rows), "offset": offset, "size": len(self.file) - offset, "messages": gathered}
+        self.say(self.leader, "ballot", at=start + 900, round=self.index, digest=digest, **content)
         counted = {str(self.leader): 900}
         late: dict[str, int] = {}
         enough = self.nodes // 2
         for node in (node for node in range(self.nodes) if node != self.leader):
             self.now += 500
-            told: dict[str, Any] = {"first": self.index, "round": self.index, "digest": "" if node == no else digest}
+            vote: dict[str, Any] = {"first": self.index, "round": self.index, "digest": "" if node == no else digest}
             reason = "session" if node == no else "yes"
-            self.say(node, "vote", **told, ok=node != no, reason=reason, persist_us=300)
+            self.say(node, "vote", **vote, ok=node != no, reason=reason, persist_us=300)
             if node != no:
                 (counted if len(counted) <= enough else late)[str(node)] = self.now - start + 200
         quorum = max(counted.values())
         self.say(self.leader, "decided", at=start + quorum, round=self.index, digest=digest, votes=counted, quorum_us=quorum)
         self.now = start + max([quorum, *late.values()]) + 100
-        self._late = late
-        return start
+        return start, late
 
-    _late: dict[str, int] = field(default_factory=dict)
-
-    def _write(self, turns: list[list[int]], ballot: int, *, stalls: bool) -> None:
+    def _write(self, turns: list[list[int]], ballot: int, late: dict[str, int], *, stalls: bool) -> None:
         grant: dict[str, Any] = {"round": self.index, "turn": 0, "turns": turns, "more": 0}
         self.say(self.leader, "grant", **grant, attempt=0, absent=[], reason="")
         writers = list(range(len(turns)))
@@ -134,8 +129,8 @@ class RunMaker:
             others = [node for node in range(self.nodes) if node != self.leader]
             self.say(self.leader, "grant", **grant, attempt=1, absent=others, reason="timeout")
             self.now += 400
-            told = [[0, turns[0][2], turns[-1][3]]]
-            self.say(self.leader, "turn", round=self.index, attempt=1, turns=told, position=turns[-1][3])
+            whole = [[0, turns[0][2], turns[-1][3]]]
+            self.say(self.leader, "turn", round=self.index, attempt=1, turns=whole, position=turns[-1][3])
             writers = []
         for number in writers:
             self.now += 400
@@ -143,7 +138,7 @@ class RunMaker:
             self.say(row[0], "turn", round=self.index, attempt=0, turns=[[number, row[2], row[3]]], position=row[3])
         self.now += 200
         took = self.now - ballot
-        self.say(self.leader, "written", round=self.index, position=turns[-1][3], late=self._late, took_us=took)
+        self.say(self.leader, "written", round=self.index, position=turns[-1][3], late=late, took_us=took)
 
     def fault(self, node: int, kind: str, us: int) -> None:
         """A fault on a node's links for a while, in which nothing else happens."""

@@ -10,46 +10,34 @@ from msgspec.structs import replace
 from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.insight.explain import Explanation, build_explanation
+from votesync_cli.insight.lookup import explain_line, explain_message
 from votesync_cli.views import terminal  # noqa: F401 - registers the signs in ASCII
 from votesync_cli.views.page import text, words
-from votesync_cli.votes.blocks import FileRound, Wanted, find_round
+from votesync_cli.votes.blocks import Wanted, find_round
 from votesync_cli.votes.recording import read_recording
 
 
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:
     """What is told of a block of the made-up run, or of its round."""
-    found = maker.recording()
-    place = find_round(maker.lines(), wanted)
-    assert place is not None
-    chosen = [(trace, trace.winner.ballot) for trace in found.traces.values() if trace.winner]
-    told = [trace for trace, ballot in chosen if ballot and ballot.offset == place.start]
-    block = place.block
-    sent = found.sent.get((block.session, block.number)) if block else None
-    return build_explanation(question, found, told[-1], place, sent)
-
-
-def place(maker: RunMaker, wanted: Wanted) -> FileRound:
-    found = find_round(maker.lines(), wanted)
-    assert found is not None
-    return found
+    if wanted.message:
+        return explain_message(question, wanted.message, maker.recording(), maker.lines())
+    return explain_line(question, wanted.line, maker.recording(), maker.lines())
 
 
 @pytest.mark.parametrize(("line", "session", "at"), [(1, "1", 0), (2, "1", 0), (3, "0", 1), (6, "3", 2), (8, "0", 0)])
 def test_a_line_is_resolved_to_its_block_and_position_in_the_round(line: int, session: str, at: int) -> None:
-    found = place(story(), Wanted(line=line))
-    assert found.block is not None
+    found = find_round(story().lines(), Wanted(line=line))
     assert (found.block.session, found.blocks.index(found.block)) == (session, at)
 
 
 def test_a_separator_is_resolved_to_its_round() -> None:
-    found = place(story(), Wanted(line=7))
+    found = find_round(story().lines(), Wanted(line=7))
     assert found.block is None
     assert (found.first, found.last, found.ordinal, len(found.blocks)) == (1, 7, 1, 3)
 
 
 def test_the_kth_block_of_a_session_is_its_message_k() -> None:
-    found = place(story(), Wanted(message=("3", 2)))
-    assert found.block is not None
+    found = find_round(story().lines(), Wanted(message=("3", 2)))
     assert (found.ordinal, found.block.number, found.block.text) == (3, 2, "2")
 
 
@@ -60,7 +48,6 @@ def test_a_missing_message_is_not_found(wanted: Wanted) -> None:
 
 def test_an_open_round_is_found_too() -> None:
     found = find_round(story().lines()[:2], Wanted(line=1))
-    assert found is not None
     assert (found.end, found.last) == (None, None)
 
 
@@ -80,7 +67,7 @@ def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
 
 
 def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first() -> None:
-    found, where = story().recording(), place(story(), Wanted(line=1))
+    found, where = story().recording(), find_round(story().lines(), Wanted(line=1))
     trace = next(trace for trace in found.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
@@ -94,7 +81,6 @@ def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_fi
 
 def test_a_stalled_turn_is_the_longest_wait_of_its_round() -> None:
     told = answer(story(), Wanted(message=("3", 2)))
-    assert told.longest is not None
     assert told.longest.stage == "anew"
     assert told.longest.us == 250_000
     assert told.longest.text == "for node 3, whose turn stalled"
@@ -125,10 +111,7 @@ def test_a_manually_paused_writer_is_named() -> None:
 
 def test_a_stale_writer_is_explained_as_harmless() -> None:
     maker = story()
-    position = 0
-    for line in maker.logs[0]:
-        event = json.loads(line)
-        position = event["position"] if event["event"] == "written" and event["round"] == 4 else position
+    position = maker.recording().traces[4].written[0].position
     late = maker.now + 1_000_000
     maker.say(3, "turn", term=1, at=late, round=4, attempt=0, turns=[[0, 0, position]], position=position)
     told = answer(maker, Wanted(message=("3", 2)))
@@ -139,7 +122,7 @@ def test_a_stale_writer_is_explained_as_harmless() -> None:
 def test_missing_histories_and_logs_are_reported() -> None:
     maker = story()
     found = read_recording([])
-    told = build_explanation("1", found, None, place(maker, Wanted(line=1)), None)
+    told = build_explanation("1", found, None, find_round(maker.lines(), Wanted(line=1)), None)
     assert told.exit_code == 3
     assert len(told.missing) == 2
     assert told.why[0].startswith("Lines 1 and 2 are block 1 of 3")
@@ -147,12 +130,7 @@ def test_missing_histories_and_logs_are_reported() -> None:
 
 def test_a_replaced_version_of_the_round_is_mentioned() -> None:
     maker = story()
-    maker.logs[1].append(
-        json.dumps(
-            {"ts": 1.0, "mono": maker.now - 50_000, "node": 1, "event": "ballot", "term": 0, "round": 3, "digest": "other",
-             "count": 1, "offset": 0, "size": 9, "messages": {}}
-        )
-    )  # fmt: skip
+    maker.say(1, "ballot", term=0, at=maker.now - 50_000, round=3, digest="other", count=1, offset=0, size=9, messages={})
     found = maker.recording()
     told = build_explanation("r3", found, found.traces[3], None, None)
     assert any(step.kind == "replaced" for step in told.steps)
@@ -186,9 +164,9 @@ def test_the_plain_output_matches_its_snapshot() -> None:
 
 def test_a_skewed_clock_does_not_move_a_nodes_events() -> None:
     def line(event: str, mono: int, ahead: int) -> str:
-        told = {"ts": 1_700_000_000 + mono / 1e6 + ahead, "mono": mono, "node": 3, "event": event, "term": 1}
+        head = {"ts": 1_700_000_000 + mono / 1e6 + ahead, "mono": mono, "node": 3, "event": event, "term": 1}
         fault = {"fault": "skew", "detail": {"kind": "skew", "amount": 3_600_000}}
-        return json.dumps({**told, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})
+        return json.dumps({**head, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})
 
     skewed = line("fault", 20, 3600), line("follow", 30, 3600)
     found = read_recording([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])

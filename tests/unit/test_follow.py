@@ -31,9 +31,7 @@ def test_only_the_last_rounds_of_the_past_are_kept() -> None:
     past = LastRounds(2)
     items: list[Item] = [a_round(1), lost(0), a_round(2), a_round(3)]
     assert past.take(items, until=EPOCH + 10) == []
-    assert past.take([a_round(4, EPOCH + 10)], until=EPOCH + 10) == [
-        lost(0), a_round(2), a_round(3), a_round(4, EPOCH + 10),
-    ]  # fmt: skip
+    assert past.take([a_round(4, EPOCH + 10)], until=EPOCH + 10) == [lost(0), a_round(2), a_round(3), a_round(4, EPOCH + 10)]
     assert past.take([a_round(5)], until=EPOCH + 10) == [a_round(5)], "once over, the past stays over"
 
 

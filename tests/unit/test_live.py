@@ -115,9 +115,8 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run() -> None:
 
 def test_a_verdict_becomes_one_sentence() -> None:
     passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204}]
-    assert proof(passed) == {
-        "verdict": "PASS", "text": "1,204 confirmed messages, each in the file once", "rules": [("PASS", "no-loss", "3")],
-    }  # fmt: skip
+    text = "1,204 confirmed messages, each in the file once"
+    assert proof(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")]}
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
     assert (proof([broken, {"verdict": "FAIL"}]) or {})["text"] == "order: its time is less"
     assert "once" not in proof(passed[1:])["text"], "without histories, nobody knows"
@@ -127,23 +126,23 @@ def test_a_verdict_becomes_one_sentence() -> None:
 # --- a running cluster ---
 
 
-def heard(maker: RunMaker, chronicle: Chronicle, now: float, known: dict[int, int], reader: LogReader) -> None:
+def heard(maker: RunMaker, chronicle: Chronicle, now: float, lines_read: dict[int, int], reader: LogReader) -> None:
     """Let the chronicle hear what the nodes have logged since the last time."""
     for node, lines in maker.logs.items():
-        for line in lines[known.get(node, 0) :]:
+        for line in lines[lines_read.get(node, 0) :]:
             event = reader.read(line, now)
             assert event is not None
             chronicle.hear(event)
-        known[node] = len(lines)
+        lines_read[node] = len(lines)
 
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() -> None:
     maker, asked = RunMaker(), list[tuple[int, int]]()
     chronicle = Chronicle(lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
-    known, reader, numbers = dict[int, int](), LogReader(), list[int]()
+    lines_read, reader, numbers = dict[int, int](), LogReader(), list[int]()
     for step in range(6):
         maker.round(maker.send("0", 0), maker.send("3", 3))
-        heard(maker, chronicle, float(step), known, reader)
+        heard(maker, chronicle, float(step), lines_read, reader)
         assert chronicle.take(step + SETTLED / 2).rows == []
         numbers += [row[0] for row in chronicle.take(step + SETTLED * 1.5).rows]
     assert numbers == list(range(2, 8))
@@ -155,25 +154,24 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() 
 
 
 def test_a_round_that_is_never_written_does_not_hold_up_the_others() -> None:
-    maker, chronicle, known, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
+    maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     maker.round(maker.send("0", 0))
     maker.logs[0] = [line for line in maker.logs[0] if '"written"' not in line]
-    heard(maker, chronicle, 0.0, known, reader)
+    heard(maker, chronicle, 0.0, lines_read, reader)
     assert chronicle.take(SETTLED * 2).rows == []
     assert [row[0] for row in chronicle.take(GIVEN_UP * 1.1).rows] == [2]
 
 
 def test_a_death_is_told_with_its_time_although_the_node_is_back() -> None:
-    maker, chronicle, known, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
+    maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     maker.round(maker.send("0", 0))
-    heard(maker, chronicle, 0.0, known, reader)
+    heard(maker, chronicle, 0.0, lines_read, reader)
     chronicle.take(1.0)
     died = maker.now
     maker.now += 3_000_000
     maker.say(4, "start", term=1, version=1, cluster="made", nodes=5, pid=1, last=2, writer="turns")
-    heard(maker, chronicle, 4.0, known, reader)
+    heard(maker, chronicle, 4.0, lines_read, reader)
     news = chronicle.take(5.0)
-    assert news.between is not None
     (down,) = [band for band in news.between["bands"] if band[3] == "down"]
     assert down[0] == 4
     assert abs(down[1] + (chronicle.zero or 0) - died) < 10_000
@@ -186,7 +184,6 @@ def test_a_node_that_was_frozen_by_hand_is_told() -> None:
     row = {"ts": 1_700_000_000 + maker.now / 1e6, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
     chronicle.did(deeds_of([json.dumps(row).encode()]))
     news = chronicle.take(1.0)
-    assert news.between is not None
     assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
     assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
 
@@ -245,11 +242,11 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path: Path) -> None:
 
 
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin() -> None:
-    maker, chronicle, known, reader = RunMaker(3), Chronicle(lambda *_: []), dict[int, int](), LogReader()
+    maker, chronicle, lines_read, reader = RunMaker(3), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     for step in range(2 * MOST_ROWS // 100):
         for _ in range(100):
             maker.round(maker.send("0", 0))
-        heard(maker, chronicle, float(step), known, reader)
+        heard(maker, chronicle, float(step), lines_read, reader)
         chronicle.take(step + 0.9)
     numbers = [row[0] for row in chronicle.rows]
     assert len(numbers) <= MOST_ROWS

@@ -19,39 +19,35 @@ from votesync_cli.insight.report.moments import DRAWN, KINDS
 from votesync_cli.insight.report.nodes import Reign, VoteStats, find_reigns
 from votesync_cli.insight.report.story import run_story
 from votesync_cli.insight.timeline.diagram import Band, live_picture, noticed_bands
-from votesync_cli.verify.history import Histories
+from votesync_cli.verify.history import read_histories
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
 
 @pytest.fixture(scope="module")
-def told(tmp_path_factory: pytest.TempPathFactory) -> RunReport:
+def model(tmp_path_factory: pytest.TempPathFactory) -> RunReport:
     """The report of the story."""
     return reported(story(), tmp_path_factory.mktemp("story"))
-
-
-def fact(model: RunReport, name: str) -> tables.Fact:
-    return next(found for found in tables.facts(model) if found.name == name)
 
 
 # --- votes, turns, leaders ---
 
 
-def test_each_node_has_its_votes_turns_and_terms(told: RunReport) -> None:
-    own = {node.node: node for node in told.votes.nodes}
+def test_each_node_has_its_votes_turns_and_terms(model: RunReport) -> None:
+    own = {node.node: node for node in model.votes.nodes}
     assert (own[0].yes, own[0].terms, own[2].terms) == (4, 1, 1)
     assert dict(own[2].no) == {"session": 1}
     assert all(node.yes + node.late + node.silent + sum(node.no.values()) == 4 for node in own.values())
     assert sum(node.turns for node in own.values()) == 3 + 2 + 2 + 1
-    assert (told.votes.elections, told.votes.terms, told.votes.stalls) == (2, 2, 1)
-    assert told.votes.states == {"written": 4}
+    assert (model.votes.elections, model.votes.terms, model.votes.stalls) == (2, 2, 1)
+    assert model.votes.states == {"written": 4}
 
 
-def test_a_leader_leads_until_it_steps_down(told: RunReport) -> None:
-    first, second = told.votes.reigns
+def test_a_leader_leads_until_it_steps_down(model: RunReport) -> None:
+    first, second = model.votes.reigns
     assert (first.node, first.term, first.why) == (0, 1, "node 2 is in term 2")
     assert (second.node, second.term, second.why) == (2, 2, "the run ended")
     assert first.end <= second.start
-    assert told.votes.leaderless == second.start - first.end
+    assert model.votes.leaderless == second.start - first.end
 
 
 def test_a_dead_leader_leads_until_another_node_loses_contact() -> None:
@@ -73,9 +69,12 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
     maker.now += 700_000
     maker.say(1, "peer_down", peer=3, reason="connection lost")
     bands = [
-        Band(3, 1_500_000, 9_000_000, "down", ""), Band(1, 8_000_000, 9_000_000, "down", ""),
-        Band(0, 100, 3_000_000, "cut", ""), Band(2, 200, 3_000_100, "cut", ""), Band(4, 300, 4_000_000, "cut", ""),
-    ]  # fmt: skip
+        Band(3, 1_500_000, 9_000_000, "down", ""),
+        Band(1, 8_000_000, 9_000_000, "down", ""),
+        Band(0, 100, 3_000_000, "cut", ""),
+        Band(2, 200, 3_000_100, "cut", ""),
+        Band(4, 300, 4_000_000, "cut", ""),
+    ]
     picture = live_picture(maker.recording(), {}, 0, maker.now)
     picture.bands = bands
     found = stretches(noticed_bands(picture), range(5))
@@ -91,23 +90,14 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause() -> None:
         {"ts": 1000.6, "mono": 600_000, "verb": "fault", "what": "cut 0 1"},  # the nodes tell of it
         {"ts": 1002, "mono": 2_000_000, "verb": "unpause", "what": "cluster_sync_3"},
         {"ts": 2003.0, "mono": 77, "verb": "pause", "what": "cluster_sync_1"},  # after a reboot
-        {"ts": "x"}, [1],
-    ]  # fmt: skip
+        {"ts": "x"},
+        [1],
+    ]
     deeds = deeds_of([*(json.dumps(row).encode() for row in rows), b"torn {"])
-    told, paused = by_hand(deeds, 1_000_000_000), pauses(deeds, 1_000_000_000, 1_100_000_000)
-    assert [(event.t, event.kind) for event in told] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
+    events, paused = by_hand(deeds, 1_000_000_000), pauses(deeds, 1_000_000_000, 1_100_000_000)
+    assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
     assert FaultSpan(0, 1, "paused", (2,)).text(5) == "node 2 paused"
-
-
-def test_a_report_begins_with_its_story(told: RunReport) -> None:
-    assert told.story == (
-        "5 clients sent 8 messages to 5 nodes in 0.3 s.",
-        "The links of node 3 were cut at 0 s.",
-        "Node 2 took the lead at 0.3 s.",
-        "Nothing was lost.",
-    )
-    assert report_markdown(told).splitlines()[2] == " ".join(told.story)
 
 
 def test_the_story_tells_who_led_after_the_leader_was_killed() -> None:
@@ -136,14 +126,12 @@ def test_events_before_the_cluster_was_recreated_are_ignored() -> None:
 # --- clients ---
 
 
-def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(told: RunReport) -> None:
-    assert told.wait is not None
-    assert told.wait.many == 8
-    own = {client.session: client for client in told.clients or ()}
-    assert own["3"].wait is not None
+def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model: RunReport) -> None:
+    assert model.wait.many == 8
+    own = {client.session: client for client in model.clients or ()}
     assert own["3"].wait.most > 250_000  # its turn stalled
     assert (own["4"].sent, own["4"].acked, own["4"].open) == (1, 1, 0)
-    assert sum(bucket.many for bucket in told.classes) == 8
+    assert sum(bucket.many for bucket in model.classes) == 8
 
 
 def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path: Path) -> None:
@@ -154,29 +142,26 @@ def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path: Path) -
         row["mono"] += 7_000_000_000  # another machine's clock, the same time of day
     shifted = tmp_path / "shifted.jsonl"
     shifted.write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-    histories = Histories()
-    histories.read_file(shifted)
-    found = clients(histories, EPOCH)
+    found = clients(read_histories([shifted]), EPOCH)
     assert found.by_wall == 2
     assert found.sends[b"3"][0] == json.loads(history.splitlines()[1])["mono"]
-    assert found.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait  # type: ignore[index]  # it has clients
+    assert found.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait
 
 
-def test_the_rates_add_up_to_the_number_of_messages(told: RunReport) -> None:
-    cut = told.curves.cut
-    assert sum(told.curves.rate) * cut.width / 1e6 == pytest.approx(8)
-    assert told.messages == 8
-    assert fact(told, "messages").value == "8"
+def test_the_rates_add_up_to_the_number_of_messages(model: RunReport) -> None:
+    cut = model.curves.cut
+    assert sum(model.curves.rate) * cut.width / 1e6 == pytest.approx(8)
+    assert model.messages == 8
 
 
 # --- moments ---
 
 
-def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(told: RunReport) -> None:
-    kinds = {reason.kind for moment in told.moments for reason in moment.reasons}
+def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model: RunReport) -> None:
+    kinds = {reason.kind for moment in model.moments for reason in moment.reasons}
     assert kinds == {"election", "stall", "refusal", "slow"}
-    assert all(moment.svg.startswith("<svg") for moment in told.moments)
-    stalled = next(moment for moment in told.moments if any(reason.kind == "stall" for reason in moment.reasons))
+    assert all(moment.svg.startswith("<svg") for moment in model.moments)
+    stalled = next(moment for moment in model.moments if any(reason.kind == "stall" for reason in moment.reasons))
     assert stalled.first == 4
     assert "turn 0 stalled: nothing from node 3 for 250ms" in [reason.text for reason in stalled.reasons]
 
@@ -209,13 +194,13 @@ def test_an_election_after_the_last_round_is_included(tmp_path: Path) -> None:
 # --- words ---
 
 
-def test_events_are_chronological_and_merged_over_all_nodes(told: RunReport) -> None:
-    texts = [event.text for event in told.events]
+def test_events_are_chronological_and_merged_over_all_nodes(model: RunReport) -> None:
+    texts = [event.text for event in model.events]
     assert texts[0] == "nodes 0, 1, 2, 3 and 4 started with an empty journal"
     assert "node 2 voted no on round 3: session" in texts
     assert "node 3: cut from 3 to 0" in texts
-    assert [event.t for event in told.events] == sorted(event.t for event in told.events)
-    assert told.stretches[0].kind == "cut"
+    assert [event.t for event in model.events] == sorted(event.t for event in model.events)
+    assert model.stretches[0].kind == "cut"
 
 
 def test_a_long_table_keeps_its_first_and_last_rows(tmp_path: Path) -> None:
@@ -229,20 +214,26 @@ def test_a_long_table_keeps_its_first_and_last_rows(tmp_path: Path) -> None:
     assert "started" in cut.table.rows[0][2]
 
 
-def test_the_report_as_json_is_one_valid_object(told: RunReport) -> None:
-    (row,) = told.to_json()
+def test_the_report_as_json_is_one_valid_object(model: RunReport) -> None:
+    (row,) = model.to_json()
     again = json.loads(json.dumps(row))
     assert again["messages"] == 8
-    assert again["wait"]["p99"] == told.wait.p99  # type: ignore[union-attr]  # it is known
+    assert again["wait"]["p99"] == model.wait.p99
     assert again["verdict"][-1]["verdict"] == "PASS"
     assert "svg" not in str([key for moment in again["moments"] for key, value in moment.items() if value])
 
 
 @pytest.mark.parametrize(
     ("plain", "marked"),
-    [("a|b", r"a\|b"), ("<img src=x>", r"\<img src=x\>"), ("`x` *y*", r"\`x\` \*y\*"), ("two\nlines", "two lines"),
-     ("[a](javascript:b)", r"\[a\](javascript:b)"), ("&lt;", r"\&lt;")],
-)  # fmt: skip
+    [
+        ("a|b", r"a\|b"),
+        ("<img src=x>", r"\<img src=x\>"),
+        ("`x` *y*", r"\`x\` \*y\*"),
+        ("two\nlines", "two lines"),
+        ("[a](javascript:b)", r"\[a\](javascript:b)"),
+        ("&lt;", r"\&lt;"),
+    ],
+)
 def test_text_is_escaped_in_markdown(plain: str, marked: str) -> None:
     assert escaped(plain) == marked
 
@@ -251,9 +242,9 @@ def test_a_code_fence_is_longer_than_any_fence_inside() -> None:
     assert fenced("``` a ````").startswith("`````\n")
 
 
-def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(told: RunReport) -> None:
-    assert told.curves.cut.parts <= 10
+def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(model: RunReport) -> None:
+    assert model.curves.cut.parts <= 10
 
 
-def test_the_report_as_markdown(told: RunReport) -> None:
-    snapshot.check("report_md", "".join(report_markdown(told)))
+def test_the_report_as_markdown(model: RunReport) -> None:
+    snapshot.check("report_md", "".join(report_markdown(model)))

@@ -13,9 +13,7 @@ from votesync_cli.insight import numbers
 from votesync_cli.insight.numbers import Bucket, Grid, evenness, histogram, inversions, quantile, spread, time_grid
 
 
-@pytest.mark.parametrize(
-    ("share", "value"), [(0.5, 50), (0.99, 99), (0.991, 100), (1.0, 100), (0.01, 1), (0.001, 1)]
-)  # fmt: skip
+@pytest.mark.parametrize(("share", "value"), [(0.5, 50), (0.99, 99), (0.991, 100), (1.0, 100), (0.01, 1), (0.001, 1)])
 def test_a_quantile_is_a_nearest_rank_quantile(share: float, value: int) -> None:
     assert quantile(range(1, 101), share) == value
 

@@ -24,9 +24,7 @@ HOUR = timedelta(hours=1)
 
 def made(place: Path, at: datetime, **more: Any) -> Run:
     """A run that began then; an hour later it was over, unless something else is said."""
-    fields = {"kept": at + HOUR, "ended": at + HOUR} | more
-    run = Run(store.make(place, at), more.pop("project", "lab"), "local", 3, 3, at)
-    return store.write(Run(**{name: fields.get(name, getattr(run, name)) for name in run.__dataclass_fields__}))
+    return store.write(replace(Run(store.make(place, at), "lab", "local", 3, 3, at, at + HOUR, at + HOUR), **more))
 
 
 def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path: Path) -> None:
@@ -44,12 +42,11 @@ def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(t
     assert store.all_runs(tmp_path) == [earlier, *written]
 
 
-@pytest.mark.parametrize(
-    "marker",
-    ["", "{", "[]", "null", '{"votesync": "run"}', '{"votesync": "ruin", "format": 1}', "[" * 100_000,
-     json.dumps({"votesync": "run", "format": 1, "project": "x", "engine": "l", "nodes": 1, "clients": 1,
-                 "started": "yesterday"})],
-)  # fmt: skip
+NO_TIME = {"votesync": "run", "format": 1, "project": "x", "engine": "l", "nodes": 1, "clients": 1, "started": "yesterday"}
+NO_MARKERS = ["", "{", "[]", "null", '{"votesync": "run"}', '{"votesync": "ruin", "format": 1}', "[" * 100_000]
+
+
+@pytest.mark.parametrize("marker", [*NO_MARKERS, json.dumps(NO_TIME)], ids=lambda text: text[:20])
 def test_a_directory_without_a_valid_marker_is_not_a_run(tmp_path: Path, marker: str) -> None:
     path = store.make(tmp_path, NOON)
     (path / store.MARKER).write_text(marker)
@@ -68,9 +65,15 @@ def test_links_are_not_runs(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("more", "state"),
-    [({}, "kept"), ({"ended": None}, "open"), ({"ended": None, "kept": None}, "open"), ({"kept": None}, "lost"),
-     ({"kept": None, "dropped": True}, "dropped"), ({"gathering": True}, "half")],
-)  # fmt: skip
+    [
+        ({}, "kept"),
+        ({"ended": None}, "open"),
+        ({"ended": None, "kept": None}, "open"),
+        ({"kept": None}, "lost"),
+        ({"kept": None, "dropped": True}, "dropped"),
+        ({"gathering": True}, "half"),
+    ],
+)
 def test_the_state_of_a_run(tmp_path: Path, more: dict[str, Any], state: str) -> None:
     assert made(tmp_path, NOON, **more).state == state
 
@@ -91,7 +94,6 @@ def test_latest_is_a_relative_link_and_optional(tmp_path: Path) -> None:
     assert (tmp_path / "latest").readlink() == Path(newest.name)
     moved = tmp_path.rename(tmp_path.with_name("moved"))
     found = store.latest(moved)
-    assert found is not None
     assert found.path == moved / newest.name
 
 
@@ -159,9 +161,8 @@ def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path: 
 
 @pytest.mark.parametrize(
     "change",
-    [{"final": False}, {"size": 299}, {"cut_logs": ("cluster_sync_1",)}, {"kept": None}, {"gathering": True},
-     {"nodes": 3}],
-)  # fmt: skip
+    [{"final": False}, {"size": 299}, {"cut_logs": ("cluster_sync_1",)}, {"kept": None}, {"gathering": True}, {"nodes": 3}],
+)
 def test_a_run_that_may_be_incomplete_ends_the_chain(tmp_path: Path, change: dict[str, Any]) -> None:
     earlier, last = chain(tmp_path)
     store.write(replace(earlier[-1], **change))
@@ -222,9 +223,12 @@ def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path: Path) -> No
     (strange.path / "my notes").write_text("do not lose this")
     made(tmp_path, NOON + HOUR)
     chosen = choose(tmp_path, NOON, keep=0, older_than=None, even_latest=False)
-    assert [choice.why.split(":")[0].split(",")[0] for choice in chosen] == [
-        "its cluster still exists", "it contains my notes", "it is the latest run (--even-latest removes it too)"
-    ]  # fmt: skip
+    reasons = [choice.why.split(":")[0].split(",")[0] for choice in chosen]
+    assert reasons == [
+        "its cluster still exists",
+        "it contains my notes",
+        "it is the latest run (--even-latest removes it too)",
+    ]
     remove(chosen, tmp_path)
     assert len(store.all_runs(tmp_path)) == 3
 
@@ -243,9 +247,8 @@ def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) 
     chosen = choose(place, NOON, keep=0, older_than=None, even_latest=False)
     assert names(chosen) == [old.name]
     remove(chosen, place)
-    assert sorted(path.name for path in place.iterdir()) == [
-        "2026-01-01T00-00-00Z", "2026-01-02T00-00-00Z", newest.name, "latest"
-    ]  # fmt: skip
+    left = sorted(path.name for path in place.iterdir())
+    assert left == ["2026-01-01T00-00-00Z", "2026-01-02T00-00-00Z", newest.name, "latest"]
     assert (precious / "deep" / "file").read_text() == "here"
 
 
@@ -293,8 +296,15 @@ def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("size", "text"),
-    [(0, "0 B"), (999, "999 B"), (1000, "1.0 kB"), (99_949, "99.9 kB"), (99_951, "100 kB"), (999_999, "1.0 MB"),
-     (5_000_000_000_000, "5000 GB")],
-)  # fmt: skip
+    [
+        (0, "0 B"),
+        (999, "999 B"),
+        (1000, "1.0 kB"),
+        (99_949, "99.9 kB"),
+        (99_951, "100 kB"),
+        (999_999, "1.0 MB"),
+        (5_000_000_000_000, "5000 GB"),
+    ],
+)
 def test_sizes(size: int, text: str) -> None:
     assert size_text(size) == text

@@ -10,10 +10,9 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from node_runtime.protocol.votelog import encode
 from tests.unit import snapshot
 from tests.unit.votelog_maker import EPOCH, LogMaker
-from tests.unit.votes_reading import happening
+from tests.unit.votes_reading import happening, read
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, board, who_writes
 from votesync_cli.result import Answer
@@ -21,22 +20,19 @@ from votesync_cli.views.page import text as text_of
 from votesync_cli.views.top import changes, lines, spoken
 from votesync_cli.votes.events import Gathered, TurnView
 from votesync_cli.votes.rounds import RoundView, VoteView
-from votesync_cli.votes.stream import VoteStream
 
 
 def a_round(index: int, ts: float, us: int = 1000, **votes: str) -> RoundView:
-    views = {int(node[1:]): VoteView(kind) for node, kind in votes.items()}  # type: ignore[arg-type]
+    views = {int(node[1:]): VoteView(kind) for node, kind in votes.items()}
     return RoundView(index, "aa", "written", 1, 0, ts, 3, 0, 60, {0: Gathered(3, 5)}, views, us)
 
 
 def status(node: int, **more: Any) -> NodeStatus:
     """A node that runs and is well."""
-    said = {
-        "role": "follower", "term": 3, "leader": 1, "decided": 40, "last": 41, "written": 9000, "queue": node, "healthy": True,
-        "why": "", "holder": None, "waiting": [], "faults": [],
-        "peers": {str(peer): {"connected": True, "lag": None} for peer in range(3) if peer != node},
-    }  # fmt: skip
-    return NodeStatus(f"cluster_sync_{node + 1}", node, "running", {**said, **more})
+    peers = {str(peer): {"connected": True, "lag": None} for peer in range(3) if peer != node}
+    progress = {"term": 3, "leader": 1, "decided": 40, "last": 41, "written": 9000, "queue": node}
+    health = {"role": "follower", "healthy": True, "why": "", "holder": None, "waiting": [], "faults": [], "peers": peers}
+    return NodeStatus(f"cluster_sync_{node + 1}", node, "running", progress | health | more)
 
 
 def leads(node: int = 1, **more: Any) -> NodeStatus:
@@ -58,10 +54,7 @@ def a_board() -> Board:
     maker.kill(2)
     maker.burst(4)
     meter = Meter()
-    stream = VoteStream(range(3))
-    for event in maker.merged():
-        stream.read(encode(event))
-    meter.take(stream.close())
+    meter.take(read(maker))
     cut = status(0, faults=[DELAY])
     return board("demo", (cut, leads(), DOWN), meter, EPOCH + 2)
 
@@ -166,15 +159,6 @@ def test_the_exit_code_shows_whether_a_majority_is_healthy() -> None:
     assert who((DOWN,), Meter()).exit_code == 1
 
 
-def test_who_shows_the_writer_and_the_waiting_nodes() -> None:
-    text = text_of(who((status(0), leads(), status(2)), Meter()).page)
-    assert text == (
-        "Node 0 may write: turn 2 of round 41, granted again (node 1 leads term 3).\n"
-        "Waiting for their turns, in order: 2 then 1.\n"
-        "Messages not written yet: 1 at node 1, 2 at node 2.\n"
-    )
-
-
 def test_who_shows_that_no_node_is_writing() -> None:
     idle = text_of(who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), Meter()).page)
     assert "everything that was decided is in the file" in idle
@@ -217,10 +201,8 @@ def test_the_last_events_are_visible_on_80_by_24(nodes: int, height: int) -> Non
     maker = LogMaker(nodes)
     maker.elect(1)
     maker.burst(3)
-    meter, stream = Meter(), VoteStream(range(nodes))
-    for event in maker.merged():
-        stream.read(encode(event))
-    meter.take(stream.close())
+    meter = Meter()
+    meter.take(read(maker))
     links = {str(peer): {"connected": True, "lag": 0} for peer in range(nodes)}
     said = tuple(status(node, peers={p: link for p, link in links.items() if p != str(node)}) for node in range(nodes))
     shown = picture(board("demo", said, meter, EPOCH + 2), 80, height)

@@ -8,7 +8,7 @@ import pytest
 
 from node_runtime.protocol.votelog import EVENTS
 from tests.unit.votelog_maker import EPOCH
-from tests.unit.votes_reading import formed, read, rounds, told
+from tests.unit.votes_reading import formed, labels, read, rounds
 from votesync_cli.votes.events import Gathered, Happening
 from votesync_cli.votes.stream import Selection
 
@@ -68,7 +68,7 @@ def test_a_turn_that_stalls_is_written_by_the_leader() -> None:
     assert view.turns[-1].owner == stalled
     assert view.turns[-1].writer == 0
     assert all(turn.stand_in is None for turn in view.turns[:-1])
-    assert told(items).index("timeout@0") < told(items).index(f"r{made.index}:written")
+    assert labels(items).index("timeout@0") < labels(items).index(f"r{made.index}:written")
 
 
 def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next() -> None:
@@ -83,7 +83,7 @@ def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next() -> Non
     assert (inherited.leader, inherited.term, inherited.finisher, inherited.finished_term) == (0, 1, 2, 2)
     assert inherited.inherited
     assert inherited.quorum_us == 750
-    order = told(items)
+    order = labels(items)
     assert order.index("r2:written") < order.index("peer_down@1") < order.index("leader@2") < order.index("r3:written")
     assert order.index("r3:written") < order.index("r5:written")
 
@@ -117,9 +117,8 @@ def test_a_round_proposed_again_in_a_higher_term_shows_both() -> None:
     maker.elect(3)
     maker.burst(2)
     views = rounds(read(maker))
-    assert [(view.round, view.term, view.state) for view in views] == [
-        (2, 1, "written"), (3, 1, "replaced"), (4, 1, "replaced"), (4, 2, "written"), (5, 1, "replaced"), (5, 2, "written"),
-    ]  # fmt: skip
+    assert labels(views) == ["r2:written", "r3:replaced", "r4:replaced", "r4:written", "r5:replaced", "r5:written"]
+    assert [view.term for view in views] == [1, 1, 1, 2, 1, 2]
     assert {vote.kind for vote in views[2].votes.values()} == {"yes", "silent"}
     assert views[2].turns == ()
 
@@ -143,7 +142,7 @@ def test_a_node_that_catches_up_was_silent_on_the_missed_rounds() -> None:
     maker.burst()
     items = read(maker)
     assert [view.votes[4].kind for view in rounds(items)] == ["silent"] * 5 + ["late"]
-    order = told(items)
+    order = labels(items)
     assert order.index("r6:written") < len(order) - 1 - order[::-1].index("start@4") < order.index("r7:written")
 
 
@@ -160,11 +159,19 @@ def test_a_round_as_json_is_complete() -> None:
 # --- bad lines ---
 
 
-@pytest.mark.parametrize("broken", [
-    {"event": "ballot", "round": "x"}, {"event": "decided", "round": 1, "votes": 7}, {"event": "vote", "round": True},
-    {"event": "grant", "round": 1, "turns": [[1]], "absent": 3}, {"event": "written", "round": None}, {"event": "repair"},
-    {"event": "ballot", "round": 1, "digest": 4, "messages": {"a": 1}}, {"event": "start", "nodes": "5", "term": "1"},
-])  # fmt: skip
+@pytest.mark.parametrize(
+    "broken",
+    [
+        {"event": "ballot", "round": "x"},
+        {"event": "decided", "round": 1, "votes": 7},
+        {"event": "vote", "round": True},
+        {"event": "grant", "round": 1, "turns": [[1]], "absent": 3},
+        {"event": "written", "round": None},
+        {"event": "repair"},
+        {"event": "ballot", "round": 1, "digest": 4, "messages": {"a": 1}},
+        {"event": "start", "nodes": "5", "term": "1"},
+    ],
+)
 def test_a_line_with_invalid_fields_is_skipped(broken: dict[str, object]) -> None:
     maker = formed(3)
     maker.burst()
@@ -182,12 +189,10 @@ def test_a_selection_keeps_the_named_events() -> None:
     maker.kill(2)
     maker.elect(1)
     items = read(maker)
-    assert {name for name in told(items) if Selection(events=frozenset({"leader"})).has(items[told(items).index(name)])} == {
-        "leader@0", "leader@1",
-    }  # fmt: skip
-    assert [told([item])[0] for item in items if Selection(events=frozenset({"round"})).has(item)] == ["r2:written"]
+    assert labels(filter(Selection(events=frozenset({"leader"})).has, items)) == ["leader@0", "leader@1"]
+    assert labels(filter(Selection(events=frozenset({"round"})).has, items)) == ["r2:written"]
     about_two = [item for item in items if isinstance(item, Happening) and Selection(nodes=frozenset({2})).has(item)]
-    assert {"peer_down@0", "peer_down@1", "start@2"} <= set(told(about_two))
+    assert {"peer_down@0", "peer_down@1", "start@2"} <= set(labels(about_two))
     assert [item for item in items if Selection(since=EPOCH + 1e6).has(item)] == []
 
 

@@ -9,10 +9,15 @@ from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
 from tests.unit.votelog_maker import EPOCH, LogMaker
-from tests.unit.votes_reading import formed, read, rounds, told
+from tests.unit.votes_reading import formed, labels, read, rounds
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item
 from votesync_cli.votes.stream import VoteStream
+
+
+def feed(stream: VoteStream, events, now: float = 0.0) -> None:
+    for event in events:
+        stream.read(encode(event), now)
 
 
 def test_events_are_placed_between_rounds_regardless_of_clocks() -> None:
@@ -22,11 +27,11 @@ def test_events_are_placed_between_rounds_regardless_of_clocks() -> None:
     maker.elect(1)
     maker.burst(2)
     shown = {"r2:written", "r3:written", "election@1", "leader@1", "follow@4", "r5:written", "r6:written"}
-    order = [name for name in told(read(maker)) if name in shown][1:]  # the first is an old term's
+    order = [name for name in labels(read(maker)) if name in shown][1:]  # the first is an old term's
     assert order == ["r2:written", "r3:written", "election@1", "election@1", "leader@1", "follow@4", "r5:written", "r6:written"]
-    lost = [place for place, name in enumerate(told(read(maker))) if name.startswith("peer_down")]
-    assert told(read(maker)).index("r3:written") < min(lost)
-    assert max(lost) < told(read(maker)).index("leader@1")
+    lost = [place for place, name in enumerate(labels(read(maker))) if name.startswith("peer_down")]
+    assert labels(read(maker)).index("r3:written") < min(lost)
+    assert max(lost) < labels(read(maker)).index("leader@1")
 
 
 def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock() -> None:
@@ -36,7 +41,7 @@ def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock() -> None:
     maker.elect(1)
     maker.now += 5
     maker.start(0)
-    order = told(read(maker))
+    order = labels(read(maker))
     assert order.index("leader@1") < len(order) - 1 - order[::-1].index("start@0")
 
 
@@ -51,8 +56,7 @@ def test_times_are_correct_although_the_leaders_clock_is_skewed() -> None:
     maker.burst(2)
     assert all(EPOCH < item.ts <= EPOCH + maker.now for item in read(maker))
     begun_late = VoteStream(range(3))  # within the skew: nothing tells of it but its end
-    for event in [event for event in maker.merged() if event["mono"] > 1e6 * maker.now / 2]:
-        begun_late.read(encode(event))
+    feed(begun_late, [event for event in maker.merged() if event["mono"] > 1e6 * maker.now / 2])
     assert EPOCH < begun_late.close()[-1].ts <= EPOCH + maker.now
 
 
@@ -106,15 +110,15 @@ def test_any_interleaving_of_the_logs_gives_the_same_stream(
     stream = VoteStream(range(size))
     out: list[Item] = []
     while left:
-        node = order.choice(sorted(left))  # type: ignore[attr-defined]
-        for _ in range(order.randint(1, 12)):  # type: ignore[attr-defined]
+        node = order.choice(sorted(left))
+        for _ in range(order.randint(1, 12)):
             if left[node]:
                 stream.read(encode(left[node].pop()))
         if not left[node]:
             stream.hush(node)
             del left[node]
         out += stream.take()
-    assert told(out + stream.close()) == told(expected)
+    assert labels(out + stream.close()) == labels(expected)
     assert out + stream.close() == expected[: len(out)]
     numbers = [view.round for view in rounds(expected)]
     assert numbers == sorted(numbers)
@@ -131,24 +135,21 @@ def test_the_stream_waits_for_a_dead_node_only_once() -> None:
     maker.kill(2)
     maker.burst(3)
     stream = VoteStream(range(3), hold_back=0.3)
-    for event in maker.merged():
-        stream.read(encode(event), now=10.0)
+    feed(stream, maker.merged(), now=10.0)
     assert [view.round for view in rounds(stream.take(now=10.1))] == [2]
     assert [view.round for view in rounds(stream.take(now=10.31))] == [3, 4, 5]
     more = len(maker.merged())
     maker.burst()
-    for event in maker.merged()[more:]:
-        stream.read(encode(event), now=11.0)
+    feed(stream, maker.merged()[more:], now=11.0)
     assert [view.round for view in rounds(stream.take(now=11.0))] == [6]
 
 
 def test_an_event_of_an_idle_cluster_is_not_held_back() -> None:
     maker = formed(3)
     stream = VoteStream(range(3), hold_back=0.3)
-    for event in maker.merged():
-        stream.read(encode(event), now=1.0)
+    feed(stream, maker.merged(), now=1.0)
     assert stream.take(now=1.2) == []
-    assert "leader@0" in told(stream.take(now=1.3))
+    assert "leader@0" in labels(stream.take(now=1.3))
 
 
 def test_memory_is_bounded_if_a_log_never_arrives() -> None:
@@ -159,8 +160,7 @@ def test_memory_is_bounded_if_a_log_never_arrives() -> None:
     for _ in range(40):
         before = len(maker.merged())
         maker.burst(5, silent={2})
-        for event in maker.merged()[before:]:
-            stream.read(encode(event))
+        feed(stream, maker.merged()[before:])
         out += stream.take()
         assert stream.waiting <= 50
     assert [view.round for view in rounds(out + stream.close())] == list(range(2, 202))
@@ -171,8 +171,7 @@ def test_the_stream_does_not_wait_for_a_node_known_to_be_down() -> None:
     maker.kill(2)
     maker.burst()
     stream = VoteStream(range(3))
-    for event in maker.merged():
-        stream.read(encode(event))
+    feed(stream, maker.merged())
     assert rounds(stream.take()) == []
     stream.hush(2)
     assert [view.round for view in rounds(stream.take())] == [2]
@@ -182,12 +181,7 @@ def test_a_recreated_cluster_starts_again_at_round_one() -> None:
     old, new = formed(3), formed(3, seed=2)
     old.burst(4)
     new.burst(2)
-    stream = VoteStream(range(3))
-    out: list[Item] = []
-    for event in (*old.merged(), *new.merged()):
-        stream.read(encode(event))
-        out += stream.take()
-    out += stream.close()
+    out = read(old, [*old.merged(), *new.merged()])
     assert [view.round for view in rounds(out)] == [2, 3, 4, 5, 2, 3]
 
 

@@ -149,10 +149,8 @@ def test_the_diagram_is_available_as_json() -> None:
 
 
 def verdict(line: int) -> list[str]:
-    failed = {
-        "rule": "order", "status": "FAIL", "detail": "", "violations": 2,
-        "counterexample": {"what": "its time is less", "places": [{"line": line, "text": "Container 0 "}], "votes": []},
-    }  # fmt: skip
+    example = {"what": "its time is less", "places": [{"line": line, "text": "Container 0 "}], "votes": []}
+    failed = {"rule": "order", "status": "FAIL", "detail": "", "violations": 2, "counterexample": example}
     return [json.dumps(failed), json.dumps({"rule": "framing", "status": "PASS"}), json.dumps({"verdict": "FAIL"})]
 
 

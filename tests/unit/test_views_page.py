@@ -87,8 +87,13 @@ def test_symbols_become_speakable_words(written: str, read: str) -> None:
 
 @pytest.mark.parametrize(
     ("nodes", "told"),
-    [([], "none"), ([3], "3"), ([0, 1, 2, 3, 4], "0, 1, 2, 3 and 4"), (range(15), "0 to 14"),
-     ([0, 1, *range(3, 9)], "0, 1 and 3 to 8")],
-)  # fmt: skip
+    [
+        ([], "none"),
+        ([3], "3"),
+        ([0, 1, 2, 3, 4], "0, 1, 2, 3 and 4"),
+        (range(15), "0 to 14"),
+        ([0, 1, *range(3, 9)], "0, 1 and 3 to 8"),
+    ],
+)
 def test_a_list_of_many_nodes_is_shortened(nodes: Iterable[int], told: str) -> None:
     assert listed(nodes) == told

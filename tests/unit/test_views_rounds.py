@@ -9,24 +9,20 @@ from datetime import UTC
 import pytest
 from rich.console import Console
 
-from node_runtime.protocol.votelog import encode
 from tests.unit import snapshot
-from tests.unit.votelog_maker import LogMaker
-from tests.unit.votes_reading import happening
+from tests.unit.votes_reading import formed, happening, read
 from votesync_cli.views.rounds import RoundTable, Sentences
 from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import PIPED, WHOLE
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item, RoundView
-from votesync_cli.votes.stream import VoteStream
-from votesync_cli.votes.text import count, duration, listed, sparkline
+from votesync_cli.votes.text import count, duration, sparkline
 from votesync_cli.votes.wording import fold, sentence
 
 
 def story(nodes: int = 5) -> list[Item]:
     """A bit of everything: rounds, a no, a stalled turn, a leader that dies half way, rounds proposed in vain, a restart."""
-    maker = LogMaker(nodes)
-    maker.elect(0)
+    maker = formed(nodes)
     maker.burst(2)
     maker.burst(1, no={nodes - 2})
     maker.burst(1, stalls=nodes - 1)
@@ -39,11 +35,7 @@ def story(nodes: int = 5) -> list[Item]:
     maker.burst(1)
     maker.start(0)
     maker.burst(1)
-    stream = VoteStream(range(nodes))
-    for event in maker.merged():
-        stream.read(encode(event))
-    items = [*stream.take(), *stream.close()]
-    return [item for item in items if not (isinstance(item, Happening) and item.is_minor)]
+    return [item for item in read(maker) if not (isinstance(item, Happening) and item.is_minor)]
 
 
 def shown(items: Sequence[Item], width: int = WHOLE, nodes: int = 5, *, plain: bool = False) -> str:
@@ -86,13 +78,9 @@ def test_every_symbol_has_a_distinct_ascii_replacement() -> None:
 @pytest.mark.parametrize("nodes", [1, 3, 7, 64])
 @pytest.mark.parametrize("width", [60, 80, 120, 200, 300])
 def test_rows_are_as_wide_as_their_header(nodes: int, width: int) -> None:
-    maker = LogMaker(nodes)
-    maker.elect(0)
+    maker = formed(nodes)
     maker.burst(4)
-    stream = VoteStream(range(nodes))
-    for event in maker.merged():
-        stream.read(encode(event))
-    text = shown([item for item in stream.take() + stream.close() if isinstance(item, RoundView)], width, nodes)
+    text = shown([item for item in read(maker) if isinstance(item, RoundView)], width, nodes)
     assert len(text.splitlines()) > 4
     assert max(map(len, text.splitlines())) <= width
 
@@ -103,16 +91,12 @@ def test_a_sampled_table_says_so() -> None:
 
 
 def test_a_round_without_a_logged_proposal_is_marked() -> None:
-    maker = LogMaker(3)
-    maker.elect(0)
+    maker = formed(3)
     maker.burst()
     maker.die_half_way(decided=False, logged=False)
     maker.elect(1)
     maker.burst()
-    stream = VoteStream(range(3))
-    for event in maker.merged():
-        stream.read(encode(event))
-    text = shown(stream.close(), nodes=3)
+    text = shown(read(maker), nodes=3)
     assert "its proposal is in no log; node 1 saw it written in term 2" in text
 
 
@@ -122,18 +106,26 @@ def test_losing_a_node_is_reported_in_one_line() -> None:
     assert sentence(folded) == "nodes 0 and 2 lost node 4: closed (2 times)"
 
 
-@pytest.mark.parametrize(("us", "text"), [
-    (None, "-"), (0, "0µs"), (999, "999µs"), (1000, "1.00ms"), (9_994, "9.99ms"), (9_996, "10.0ms"), (99_960, "100ms"),
-    (999_499, "999ms"), (999_500, "1.00s"), (61_000_000, "61.0s"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("us", "text"),
+    [
+        (None, "-"),
+        (0, "0µs"),
+        (999, "999µs"),
+        (1000, "1.00ms"),
+        (9_994, "9.99ms"),
+        (9_996, "10.0ms"),
+        (99_960, "100ms"),
+        (999_499, "999ms"),
+        (999_500, "1.00s"),
+        (61_000_000, "61.0s"),
+    ],
+)
 def test_durations_have_three_digits(us: int | None, text: str) -> None:
     assert duration(us) == text
 
 
 def test_edge_cases_of_the_table() -> None:
-    assert listed([]) == "none"
-    assert listed([3]) == "3"
-    assert listed([0, 1, 4]) == "0, 1 and 4"
     assert count(1234567) == "1,234,567"
     assert sparkline([0, 1, 2, 4]) == "▁▃▅█"
     assert sparkline([0, 0]) == "▁▁"

@@ -68,11 +68,8 @@ class LogMaker:
     def start(self, node: int) -> None:
         """A node comes up with what its journal holds."""
         self.alive.add(node)
-        last = self.last[node]
-        self.say(
-            node, "start", version="0.1.0", cluster="made", nodes=self.nodes, pid=100 + node, writer="turns",
-            decided=last, last=last, synced=0, recovering=False,
-        )  # fmt: skip
+        journal = {"decided": self.last[node], "last": self.last[node], "synced": 0, "recovering": False}
+        self.say(node, "start", version="0.1.0", cluster="made", nodes=self.nodes, pid=100 + node, writer="turns", **journal)
         if self.leader in self.alive and self.term:
             self.follow(node)
 
@@ -124,12 +121,9 @@ class LogMaker:
 
     def ballot(self, made: Made) -> None:
         """The leader proposes."""
-        assert self.leader is not None
         messages = {str(node): list(row) for node, row in made.messages.items()}
-        self.say(
-            self.leader, "ballot", round=made.index, digest=made.digest, count=sum(m for m, _ in made.messages.values()),
-            offset=made.offset, size=made.size, messages=messages,
-        )  # fmt: skip
+        content = {"count": sum(many for many, _ in made.messages.values()), "offset": made.offset, "size": made.size}
+        self.say(self.leader, "ballot", round=made.index, digest=made.digest, **content, messages=messages)
         self.last[self.leader] = made.index
 
     def votes(self, made: Made, silent: Collection[int] = (), no: Collection[int] = ()) -> list[int]:
@@ -140,18 +134,14 @@ class LogMaker:
             if node in no:
                 self.say(node, "vote", first=made.index, round=made.index, digest="", ok=False, reason="session")
                 continue
-            first = min(self.last[node] + 1, made.index)
-            self.say(
-                node, "vote", first=first, round=made.index, digest=made.digest, ok=True, reason="yes",
-                persist_us=self.random.randint(200, 900),
-            )  # fmt: skip
+            first, took = min(self.last[node] + 1, made.index), self.random.randint(200, 900)
+            self.say(node, "vote", first=first, round=made.index, digest=made.digest, ok=True, reason="yes", persist_us=took)
             self.last[node] = made.index
             yes.append(node)
         return yes
 
     def decide(self, made: Made, yes: Sequence[int]) -> tuple[int, ...]:
         """The leader decides with as few votes as it takes; returns the late ones."""
-        assert self.leader is not None
         enough = self.nodes // 2
         votes = {str(self.leader): 310, **{str(node): 600 + 150 * place for place, node in enumerate(yes[:enough])}}
         self.say(self.leader, "decided", round=made.index, digest=made.digest, votes=votes, quorum_us=600 + 150 * (enough - 1))
@@ -159,7 +149,6 @@ class LogMaker:
 
     def write(self, made: Made, late: Sequence[int] = (), stalls: int | None = None) -> None:
         """The turns; `stalls` is a writer whose turn times out and is granted to the leader."""
-        assert self.leader is not None
         absent = [turn[0] for turn in made.turns if turn[0] not in self.alive]
         grant = {"round": made.index, "more": 0}
         self.say(self.leader, "grant", **grant, turn=0, attempt=0, turns=made.turns, absent=absent, reason="")
@@ -188,7 +177,6 @@ class LogMaker:
 
     def die_half_way(self, *, decided: bool, logged: bool = True) -> None:
         """The leader dies with a round proposed (its ballot in its log or not), perhaps decided, not written."""
-        assert self.leader is not None
         made = self.make()
         if logged:
             self.ballot(made)
@@ -199,7 +187,6 @@ class LogMaker:
 
     def propose_in_vain(self, rounds: int = 1) -> None:
         """The leader, cut off, proposes rounds that nobody hears; the next leader decides others in their place."""
-        assert self.leader is not None
         index, end, last = self.index, self.end, self.last[self.leader]
         for _ in range(rounds):
             self.ballot(self.make())

@@ -26,7 +26,7 @@ def rounds(items: Sequence[Item]) -> list[RoundView]:
     return [item for item in items if isinstance(item, RoundView)]
 
 
-def told(items: Sequence[Item]) -> list[str]:
+def labels(items: Sequence[Item]) -> list[str]:
     """The stream in short: rounds as `r2`, happenings as `leader@1`."""
     return [f"r{item.round}:{item.state}" if isinstance(item, RoundView) else f"{item.kind}@{item.node}" for item in items]
 
@@ -40,6 +40,6 @@ def happening(kind: str, node: int = 1, term: int = 1, ts: float = EPOCH, **fiel
 
 def formed(nodes: int = 5, **more: object) -> LogMaker:
     """A cluster with node 0 as its leader."""
-    maker = LogMaker(nodes, **more)  # type: ignore[arg-type]
+    maker = LogMaker(nodes, **more)
     maker.elect(0)
     return maker

@@ -38,7 +38,6 @@ def server(cluster: Cluster) -> Iterator[dict[str, str]]:
         stdout=subprocess.PIPE,
         text=True,
     )
-    assert process.stdout is not None
     try:
         yield json.loads(process.stdout.readline())
     finally:

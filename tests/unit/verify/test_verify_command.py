@@ -10,13 +10,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 from verify_maker import closed, file_of, good_rounds, write_histories
 from votes_maker import NODES, logs_of
 
 from node_runtime.disk.shared_file import MARK_DIR
 from node_runtime.protocol.votelog import encode
-from votesync_cli.app import app
+from tests.cli import votesync
 from votesync_cli.runs import store
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.promises import PROMISES, RULES, promise_of
@@ -24,9 +23,8 @@ from votesync_cli.verify.promises import PROMISES, RULES, promise_of
 ROUNDS = good_rounds(10, sessions=NODES)
 
 
-def run(directory: Path, *arguments: str) -> tuple[int, str, str]:
-    result = CliRunner().invoke(app, ["--file", str(directory / "compose.yml"), "verify", *arguments])
-    return result.exit_code, result.stdout, result.stderr
+def run(directory: Path, *arguments: str, code: int | None = 0):
+    return votesync(directory, "verify", *arguments, code=code)
 
 
 def put(directory: Path, data: bytes) -> str:
@@ -36,20 +34,18 @@ def put(directory: Path, data: bytes) -> str:
 
 
 def test_exit_code_0_if_all_rules_hold(tmp_path: Path) -> None:
-    code, out, _ = run(tmp_path, put(tmp_path, file_of(ROUNDS)))
-    assert code == 0
+    out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 4 of 11 rules; 7 were not checked (50 blocks in 10 rounds)" in out
 
 
 def test_exit_code_1_for_a_violation(tmp_path: Path) -> None:
-    code, out, _ = run(tmp_path, put(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))))
-    assert code == 1
+    out = run(tmp_path, put(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
     assert "violates order" in out
     assert f"Broken promise: {PROMISES['order']}." in out
 
 
 def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
-    docs, help_ = (Path(__file__).parents[3] / "docs/PROMISES.md").read_text("utf-8"), run(tmp_path, "--help")[1]
+    docs, help_ = (Path(__file__).parents[3] / "docs/PROMISES.md").read_text("utf-8"), run(tmp_path, "--help").stdout
     assert re.findall(r"(?m)^\d+\. \*\*(.*?)\*\*", docs) == list(PROMISES.values())
     for name, rule in RULES.items():
         assert f"| `{name}` | {list(PROMISES).index(rule.promise) + 1} | {rule.checks} |" in docs
@@ -57,37 +53,31 @@ def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
 
 
 def test_exit_code_2_for_an_invalid_option(tmp_path: Path) -> None:
-    assert run(tmp_path, put(tmp_path, b""), "--nonsense")[0] == 2
+    run(tmp_path, put(tmp_path, b""), "--nonsense", code=2)
 
 
 def test_exit_code_3_for_an_empty_file(tmp_path: Path) -> None:
-    code, out, _ = run(tmp_path, put(tmp_path, b""))
-    assert code == 3
+    out = run(tmp_path, put(tmp_path, b""), code=3).stdout
     assert "is empty, so there is nothing to check" in out
 
 
 def test_exit_code_4_for_an_unreadable_file(tmp_path: Path) -> None:
     for name in (str(tmp_path / "none.txt"), str(tmp_path)):
-        code, out, err = run(tmp_path, name)
-        assert code == 4
-        assert out == ""
-        assert name in err
-    code, _, err = run(tmp_path, put(tmp_path, b""), "--history", str(tmp_path / "nowhere"))
-    assert code == 4
-    assert "nowhere" in err
+        done = run(tmp_path, name, code=4)
+        assert (done.stdout, name in done.stderr) == ("", True)
+    assert "nowhere" in run(tmp_path, put(tmp_path, b""), "--history", "nowhere", code=4).stderr
 
 
 def test_the_default_is_the_projects_file(tmp_path: Path) -> None:
     (tmp_path / "shared_data").mkdir()
     put(tmp_path / "shared_data", file_of(ROUNDS))
-    assert run(tmp_path)[0] == 0
+    run(tmp_path)
 
 
 def test_histories_next_to_the_file_are_found(tmp_path: Path) -> None:
     (tmp_path / "history").mkdir()
     write_histories(tmp_path / "history", ROUNDS)
-    code, out, _ = run(tmp_path, put(tmp_path, file_of(ROUNDS)))
-    assert code == 0
+    out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 8 of 11 rules; not checked: one-writer, majority, agreement" in out
 
 
@@ -98,22 +88,20 @@ def test_votes_are_read_from_a_file_or_a_directory(tmp_path: Path) -> None:
     together = tmp_path / "all.txt"
     together.write_bytes(b"".join(path.read_bytes() for path in sorted((tmp_path / "logs").iterdir())))
     for place in (tmp_path / "logs", together):
-        code, out, _ = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--votes", str(place))
-        assert code == 0
+        out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--votes", str(place)).stdout
         assert "passes 6 of 11 rules" in out
 
 
 def test_json_lines(tmp_path: Path) -> None:
-    code, out, _ = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--json")
+    out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--json").stdout
     lines = [json.loads(line) for line in out.splitlines()]
-    assert code == 0
     assert len(lines) == 12
     assert lines[-1]["verdict"] == "PASS"
     assert lines[-1]["blocks"] == 50
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "difference"),
     [
         (lambda text: text.replace("\n", "\r\n").encode(), "Windows line ends"),
         (lambda text: text.replace("\n", "\r\n").encode("utf-16"), "UTF-16 and Windows line ends"),
@@ -123,25 +111,24 @@ def test_json_lines(tmp_path: Path) -> None:
         (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
     ],
 )
-def test_a_copy_is_judged_by_what_it_says(tmp_path: Path, change: Callable[[str], bytes], said: str) -> None:
+def test_a_copy_is_judged_by_what_it_says(tmp_path: Path, change: Callable[[str], bytes], difference: str) -> None:
     write_histories(tmp_path, ROUNDS)
     file = put(tmp_path, change(file_of(ROUNDS).decode()))
-    code, out, _ = run(tmp_path, file, "--history", str(tmp_path))
-    assert (code, f"This copy has {said}, and is judged" in out) == (0, True)
+    out = run(tmp_path, file, "--history", str(tmp_path)).stdout
+    assert f"This copy has {difference}, and is judged" in out
     assert "passes 8 of 11 rules" in out
     (tmp_path / MARK_DIR).mkdir()  # that is where nodes write
-    assert "This copy" not in run(tmp_path, file)[1]
+    assert "This copy" not in run(tmp_path, file, code=None).stdout
 
 
 def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path: Path) -> None:
     text = closed((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
-    code, out, _ = run(tmp_path, put(tmp_path, text))
-    assert (code, "violates order (" in out) == (1, True)
+    out = run(tmp_path, put(tmp_path, text), code=1).stdout
+    assert "violates order (" in out
 
 
 def test_self_test(tmp_path: Path) -> None:
-    code, out, _ = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--self-test")
-    assert code == 0
+    out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--self-test").stdout
     assert "MISSED" not in out
 
 
@@ -167,6 +154,6 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path: 
     at = datetime(2026, 11, 24, tzinfo=UTC)
     sizes = {path.name: 0 for path in other.iterdir()}
     store.write(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))
-    assert run(tmp_path, "--run", str(kept))[0] == 0
-    code, out, _ = run(tmp_path, "--run", str(kept), "--history", str(other))
-    assert (code, "violates no-loss" in out) == (1, True)
+    run(tmp_path, "--run", str(kept))
+    out = run(tmp_path, "--run", str(kept), "--history", str(other), code=1).stdout
+    assert "violates no-loss" in out

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from verify_maker import file_of
+from verify_maker import file_of, verdicts
 
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.self_test import self_test
@@ -38,7 +38,6 @@ def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path: Pat
     copies[odd] = data[:at] + b"7" + data[at + 1 :]
     verdict = judged(tmp_path, *copies)
     assert (verdict.status, verdict.violations) == (Status.FAIL, 1)
-    assert verdict.counterexample is not None
     assert verdict.counterexample.what == f"the copy of node {odd} differs from the others at byte {at}"
     (place,) = verdict.counterexample.places
     assert (place.line, place.text, place.source) == (3, "Container 7 ", f"node {odd}")
@@ -47,15 +46,11 @@ def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path: Pat
 def test_rule_71_of_two_copies_nobody_knows_which_is_right(tmp_path: Path) -> None:
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, b"X" + data[1:])
-    assert verdict.counterexample is not None
     assert verdict.counterexample.what == "the copies of node 0, node 1 differ at byte 0"
 
 
 def test_the_rule_is_left_out_where_the_nodes_share_one_file(tmp_path: Path) -> None:
-    path = tmp_path / "output.txt"
-    path.write_bytes(file_of(ROUNDS))
-    report = check(path, Evidence())
-    assert "copies" not in [verdict.rule for verdict in report.verdicts]
+    assert "copies" not in verdicts(tmp_path, file_of(ROUNDS))
 
 
 def test_the_self_test_damages_a_copy(tmp_path: Path) -> None:

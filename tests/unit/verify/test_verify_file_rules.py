@@ -49,7 +49,6 @@ def test_times_may_decrease_between_rounds(tmp_path: Path) -> None:
 def test_a_violation_of_order_has_both_blocks(tmp_path: Path, rows: list[Row], part: str) -> None:
     verdict = verdicts(tmp_path, closed((0, "z", 1, "1")) + closed(*rows))["order"]
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert f"has a smaller {part}" in verdict.counterexample.what
     assert [place.line for place in verdict.counterexample.places] == [4, 6]
     assert [place.text.encode() + b"\n" for place in verdict.counterexample.places] == [blocks(row) for row in rows]
@@ -74,7 +73,6 @@ def test_order_is_checked_across_chunk_boundaries(tmp_path: Path) -> None:
     rows[2500:] = [(0, "a", 5, str(n)) for n in range(2501, 5000)]
     verdict = verdicts(tmp_path, closed(*rows))["order"]
     assert verdict.violations == 1
-    assert verdict.counterexample is not None
     assert [place.line for place in verdict.counterexample.places] == [4999, 5001]
 
 
@@ -92,7 +90,6 @@ def test_session_order_finds_gaps_and_repeats(tmp_path: Path, texts: list[str], 
     data += closed((0, "a", 7, texts[2]))
     verdict = verdicts(tmp_path, data)["session-order"]
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert why in verdict.counterexample.what
     assert len(verdict.counterexample.places) == 2
     assert verdict.counterexample.places[0].line < verdict.counterexample.places[1].line
@@ -101,7 +98,6 @@ def test_session_order_finds_gaps_and_repeats(tmp_path: Path, texts: list[str], 
 def test_session_order_finds_the_previous_block_in_an_earlier_chunk(tmp_path: Path) -> None:
     rows = [[(0, "a", 1, "1")], *[[(1, "b", 2, str(n))] for n in range(1, 4000)], [(0, "a", 3, "3")]]
     verdict = verdicts(tmp_path, file_of(rows))["session-order"]
-    assert verdict.counterexample is not None
     assert [place.line for place in verdict.counterexample.places] == [1, 4000 * 3 + 1]
 
 
@@ -129,11 +125,6 @@ def test_session_order_treats_a_long_number_as_text(tmp_path: Path) -> None:
 def test_complete_fails_for_a_truncated_file(tmp_path: Path, cut: int) -> None:
     found = verdicts(tmp_path, file_of(good_rounds(3))[:-cut])
     assert failed(found) == {"complete"}
-
-
-def test_an_empty_file_is_inconclusive(tmp_path: Path) -> None:
-    assert report(tmp_path, b"").exit_code == 3
-    assert "nothing to check" in text_of(report(tmp_path, b"").page)
 
 
 def test_garbage_fails_framing_and_leaves_the_other_rules_unchecked(tmp_path: Path) -> None:

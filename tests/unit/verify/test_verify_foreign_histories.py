@@ -22,7 +22,7 @@ def sent(session: str, seq: int, text: str, node: int = 0, time: int = 0, **more
     return head | {"mono": 100 * seq} | more
 
 
-def told(session: str, seq: int, event: str = "ok", **more: Any) -> dict[str, Any]:
+def answer(session: str, seq: int, event: str = "ok", **more: Any) -> dict[str, Any]:
     return {"event": event, "session": session, "seq": seq, "mono": 100 * seq + 50} | more
 
 
@@ -31,7 +31,7 @@ def begins(session: str, first: int = 1, ts: float = 1.0, **more: Any) -> dict[s
 
 
 def both(session: str, seqs: range, node: int = 0, time: int = 50) -> list[dict[str, Any]]:
-    lines = [(sent(session, seq, f"{seq} €", node, time + seq), told(session, seq)) for seq in seqs]
+    lines = [(sent(session, seq, f"{seq} €", node, time + seq), answer(session, seq)) for seq in seqs]
     return [line for pair in lines for line in pair]
 
 
@@ -63,23 +63,18 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path: Path, or
     rounds[4] = [(2, *rounds[4][0][1:])]  # through the node of the second try
     assert passed(verdicts(tmp_path, file_of(rounds), [first, second]))
     found = verdicts(tmp_path, file_of(rounds[:4] + rounds[5:]), [first, second])
-    assert "message 5 of session till:1" in said(found["no-loss"])
-
-
-def said(verdict: Verdict) -> str:
-    assert verdict.counterexample is not None
-    return verdict.counterexample.what
+    assert "message 5 of session till:1" in found["no-loss"].counterexample.what
 
 
 def test_the_last_line_needs_no_newline(tmp_path: Path) -> None:
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), told("a", 1))
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     path.write_text(path.read_text().removesuffix("\n"))
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
     assert failed(verdicts(tmp_path, closed((0, "b", 51, "x")), [path])) == {"no-loss"}
 
 
 def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path: Path) -> None:
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), told("a", 1))
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     half = json.dumps(sent("a", 2, "{"))[:-20]
     path.write_text(path.read_text() + half + json.dumps(begins("a", 2, ts=2.0)) + "\n" + json.dumps(sent("a", 2, "y")))
     data = closed((0, "a", 51, "x")) + closed((0, "a", 52, "y"))
@@ -87,7 +82,7 @@ def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path: 
 
 
 def test_without_done_what_was_sent_last_may_be_missing(tmp_path: Path) -> None:
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), told("a", 1))
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     found = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
     assert not failed(found)
     assert found["no-invention"].status is Status.NOT_CHECKED
@@ -97,7 +92,7 @@ def test_clocks_without_a_name_are_compared_with_no_other(tmp_path: Path) -> Non
     """By their own clocks, `b` was acknowledged long before `a` was sent, and stands behind it."""
     paths = []
     for name, mono in (("a", 10**9), ("b", 5)):
-        lines = [sent(name, 1, "x", mono=mono), told(name, 1, mono=mono + 1)]
+        lines = [sent(name, 1, "x", mono=mono), answer(name, 1, mono=mono + 1)]
         paths.append(put(tmp_path / f"{name}.jsonl", *lines))
     data = closed((0, "a", 51, "x")) + closed((0, "b", 51, "x"))
     assert verdicts(tmp_path, data, paths)["real-time"].status is Status.NOT_CHECKED
@@ -108,8 +103,8 @@ def test_clocks_without_a_name_are_compared_with_no_other(tmp_path: Path) -> Non
 
 def taken_number(directory: Path, *, together: bool) -> list[Path]:
     """Two programs use one session, and both are told that their message 2 is in the file."""
-    one = [begins("a"), sent("a", 1, "x"), told("a", 1), sent("a", 2, "mine"), told("a", 2, round=2, offset=99)]
-    other = [begins("a", 2, ts=2.0), sent("a", 2, "yours"), told("a", 2, round=None, offset=None)]
+    one = [begins("a"), sent("a", 1, "x"), answer("a", 1), sent("a", 2, "mine"), answer("a", 2, round=2, offset=99)]
+    other = [begins("a", 2, ts=2.0), sent("a", 2, "yours"), answer("a", 2, round=None, offset=None)]
     if together:
         return [put(directory / "all.jsonl", *one, *other)]
     return [put(directory / "one.jsonl", *one), put(directory / "other.jsonl", *other)]
@@ -124,9 +119,8 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(
     found = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
     assert failed(found) == {"no-loss"}
     what = f'message 2 of session a, "{lost}", was acknowledged, but line 4 of the file has "{held}" under its number'
-    assert said(found["no-loss"]) == what
+    assert found["no-loss"].counterexample.what == what
     shown = found["no-loss"].counterexample
-    assert shown is not None
     invoke, ok, block = shown.places
     assert json.loads(invoke.text)["text"] == lost
     assert json.loads(ok.text)["event"] == "ok"
@@ -134,16 +128,16 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(
 
 
 def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path: Path) -> None:
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), told("a", 1), told("a", 1, "done"))
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done"))
     found = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
     assert failed(found) == {"no-loss", "no-invention"}
     shown = '"x" of time 51, was acknowledged, but line 1 of the file has "x" of time 53 under its number'
-    assert said(found["no-loss"]) == f"message 1 of session a, {shown}"
+    assert found["no-loss"].counterexample.what == f"message 1 of session a, {shown}"
 
 
 @pytest.mark.parametrize("refused", ["bad_text", "conflict"])
 def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path: Path, refused: str) -> None:
-    lines = [begins("a"), sent("a", 1, "x\ty"), told("a", 1, "fail", code=refused), sent("a", 1, "x y"), told("a", 1)]
+    lines = [begins("a"), sent("a", 1, "x\ty"), answer("a", 1, "fail", code=refused), sent("a", 1, "x y"), answer("a", 1)]
     path = put(tmp_path / "h.jsonl", *lines)
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x y")), [path]))
     found = verdicts(tmp_path, closed((0, "a", 51, "x\ty")), [path])
@@ -151,14 +145,14 @@ def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path: Path, 
 
 
 def test_a_conflict_leaves_the_message_that_had_the_number(tmp_path: Path) -> None:
-    lines = [begins("a"), sent("a", 1, "x"), told("a", 1), sent("a", 1, "y"), told("a", 1, "fail", code="conflict")]
+    lines = [begins("a"), sent("a", 1, "x"), answer("a", 1), sent("a", 1, "y"), answer("a", 1, "fail", code="conflict")]
     path = put(tmp_path / "h.jsonl", *lines)
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
     assert failed(verdicts(tmp_path, closed((0, "a", 51, "y")), [path])) == {"no-loss"}
 
 
 def test_the_same_message_sent_again_through_another_node_is_one(tmp_path: Path) -> None:
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3), told("a", 1))
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3), answer("a", 1))
     assert passed(verdicts(tmp_path, closed((3, "a", 51, "x")), [path]))
 
 
@@ -167,7 +161,7 @@ def test_the_same_message_sent_again_through_another_node_is_one(tmp_path: Path)
 
 def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(tmp_path: Path) -> None:
     """By the place in the history, for its clock may be anybody's."""
-    lines = [begins("a", boot="mine"), sent("a", 1, "x"), told("a", 1), sent("a", 2, "y"), told("a", 2)]
+    lines = [begins("a", boot="mine"), sent("a", 1, "x"), answer("a", 1), sent("a", 2, "y"), answer("a", 2)]
     path, output = put(tmp_path / "h.jsonl", *lines), tmp_path / "output.txt"
     output.write_bytes(closed((0, "a", 51, "x")))
     sizes = [0, *(len(json.dumps(line)) + 1 for line in lines)]

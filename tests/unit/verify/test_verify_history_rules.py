@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -20,11 +19,12 @@ from verify_maker import (
     write_history,
 )
 
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.history import NEVER, read_histories
 from votesync_cli.verify.verdict import Status
 
 HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
 ROUNDS = good_rounds(40)
+BLOCK = blocks((1, "1", 1029, "20"))
 
 
 def test_a_good_run_passes(tmp_path: Path) -> None:
@@ -54,59 +54,30 @@ def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path: Path) -> N
     assert verdicts(tmp_path, data)["session-order"].status is Status.FAIL, "a file alone does not tell who counts"
 
 
-def _removed(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, b"", 1)
-
-
-def _doubled(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block + block, 1)
-
-
-def _other_text(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block.replace(b"message: 20", b"message: 21x"), 1)
-
-
-def _leading_zero(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block.replace(b"message: 20", b"message: 020"), 1)
-
-
-def _other_time(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block.replace(b"time: 1029", b"time: 1028"), 1)
-
-
-def _time_with_zero(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block.replace(b"time: 1029", b"time: 01029"), 1)
-
-
-def _other_node(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block.replace(b"Container 1", b"Container 2"), 1)
-
-
-def _cut(data: bytes, block: bytes) -> bytes:
-    return data.replace(block, block[:-10] + b"\n", 1)
+def with_block(new: bytes) -> bytes:
+    """The file with something else in the place of BLOCK."""
+    assert file_of(ROUNDS).count(BLOCK) == 1
+    return file_of(ROUNDS).replace(BLOCK, new)
 
 
 @pytest.mark.parametrize(
-    ("damage", "rules"),
+    ("damaged", "rules"),
     [
-        (_removed, {"no-loss", "session-order"}),
-        (_doubled, {"no-duplicate", "session-order"}),
-        (_other_text, {"no-invention", "no-loss"}),
-        (_leading_zero, {"no-invention", "no-loss"}),
-        (_other_time, {"no-invention", "no-loss"}),
-        (_time_with_zero, {"no-invention", "no-loss"}),
-        (_other_node, {"no-invention"}),
-        (_cut, {"no-loss", "session-order"}),
+        (b"", {"no-loss", "session-order"}),
+        (BLOCK * 2, {"no-duplicate", "session-order"}),
+        (BLOCK.replace(b"message: 20", b"message: 21x"), {"no-invention", "no-loss"}),
+        (BLOCK.replace(b"message: 20", b"message: 020"), {"no-invention", "no-loss"}),
+        (BLOCK.replace(b"time: 1029", b"time: 1028"), {"no-invention", "no-loss"}),
+        (BLOCK.replace(b"time: 1029", b"time: 01029"), {"no-invention", "no-loss"}),
+        (BLOCK.replace(b"Container 1", b"Container 2"), {"no-invention"}),
+        (BLOCK[:-10] + b"\n", {"no-loss", "session-order"}),
     ],
 )
-def test_each_damage_is_caught(tmp_path: Path, damage: Callable[[bytes, bytes], bytes], rules: set[str]) -> None:
-    data, block = file_of(ROUNDS), blocks((1, "1", 1029, "20"))
-    assert data.count(block) == 1
-    found = verdicts(tmp_path, damage(data, block), write_histories(tmp_path, ROUNDS))
+def test_each_damage_is_caught(tmp_path: Path, damaged: bytes, rules: set[str]) -> None:
+    found = verdicts(tmp_path, with_block(damaged), write_histories(tmp_path, ROUNDS))
     assert failed(found) == rules
     for rule in rules:
         shown = found[rule].counterexample
-        assert shown is not None
         assert shown.places
     for rule in rules & set(HISTORY_RULES):
         assert found[rule].violations == 1
@@ -115,7 +86,6 @@ def test_each_damage_is_caught(tmp_path: Path, damage: Callable[[bytes, bytes], 
 def test_a_distant_duplicate_shows_both_lines(tmp_path: Path) -> None:
     data = file_of(ROUNDS) + closed((1, "1", 1029, "20"))
     shown = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))["no-duplicate"].counterexample
-    assert shown is not None
     assert [place.line for place in shown.places] == [7 * 19 + 3, 7 * 40 + 1]
     assert shown.places[0].text == shown.places[1].text
 
@@ -137,7 +107,7 @@ def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path: 
     others = write_histories(tmp_path, [[row for row in rows if row[1] != "1"] for rows in ROUNDS])
     data = file_of(ROUNDS)
     assert not failed(verdicts(tmp_path, data, [path, *others]))
-    assert not failed(verdicts(tmp_path, _removed(data, blocks(ROUNDS[-1][1])), [path, *others]))
+    assert not failed(verdicts(tmp_path, data.replace(blocks(ROUNDS[-1][1]), b""), [path, *others]))
 
 
 def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path: Path) -> None:
@@ -149,7 +119,7 @@ def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path
 
 
 def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path: Path) -> None:
-    data = _other_node(file_of(ROUNDS), blocks((1, "1", 1029, "20")))
+    data = with_block(blocks((2, "1", 1029, "20")))
     lines = history_lines(ROUNDS, "1")
     lines.insert(-1, {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 2, "mono": 5})
     assert not failed(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)]))
@@ -169,7 +139,6 @@ def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path: Path)
 def test_an_invented_block_of_a_known_session_fails(tmp_path: Path) -> None:
     found = verdicts(tmp_path, file_of(ROUNDS) + closed((1, "1", 5, "41")), write_histories(tmp_path, ROUNDS))
     assert failed(found) == {"no-invention"}
-    assert found["no-invention"].counterexample is not None
     assert found["no-invention"].counterexample.places[0].line == 7 * 40 + 1
 
 
@@ -210,7 +179,6 @@ def test_promise_5_shows_both_blocks(tmp_path: Path) -> None:
     found = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
     assert {"session-order", "real-time"} <= failed(found)
     shown = found["real-time"].counterexample
-    assert shown is not None
     assert [place.line for place in shown.places] == [1, 8]
 
 
@@ -223,7 +191,7 @@ def test_an_empty_file_with_acknowledged_messages_is_a_loss(tmp_path: Path) -> N
 def test_the_fast_and_the_careful_check_agree(tmp_path: Path) -> None:
     """With two boots no run is proven in bulk; the results must be the same."""
     paths = write_histories(tmp_path, ROUNDS)
-    data = _removed(_other_text(file_of(ROUNDS), blocks((1, "1", 1029, "20"))), blocks(ROUNDS[5][2]))
+    data = with_block(blocks((1, "1", 1029, "21x"))).replace(blocks(ROUNDS[5][2]), b"")
     bulk = report(tmp_path, data, paths)
     begin = {"event": "begin", "session": "z", "from": 1, "to": 1, "boot": "c", "mono": 1}
     odd = write_history(tmp_path / "odd.jsonl", [begin])
@@ -275,3 +243,9 @@ def test_hostile_fields_do_no_harm(tmp_path: Path, field: str, value: object) ->
         changed = [line | ({field: value} if place == damaged and field in line else {}) for place, line in enumerate(lines)]
         found = verdicts(tmp_path, file_of(ROUNDS[:3]), [write_history(tmp_path / "h.jsonl", changed)])
         assert found["framing"].status is Status.PASS
+
+
+def test_an_acknowledgement_after_a_reboot_says_nothing_about_the_time(tmp_path: Path) -> None:
+    begin, invoke, ok, _ = history_lines(ROUNDS[:1], "1")
+    path = write_history(tmp_path / "h.jsonl", [begin, invoke, begin | {"boot": "next"}, ok])
+    assert list(read_histories([path]).sessions[b"1"].acked) == [NEVER - 1]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from verify_maker import blocks, closed, file_of, good_rounds
+from verify_maker import blocks, closed, file_of, good_rounds, verdicts
 
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
@@ -50,10 +50,7 @@ def write(
 
 
 def judged(directory: Path, data: bytes) -> Verdict:
-    path = directory / "output.txt"
-    path.write_bytes(data)
-    evidence = Evidence(journals=journal_dirs(directory))
-    return next(verdict for verdict in check(path, evidence).verdicts if verdict.rule == "agreement")
+    return verdicts(directory, data, journals=journal_dirs(directory))["agreement"]
 
 
 def five(directory: Path, decided: int = 10, synced: int = 0) -> list[Round]:
@@ -121,7 +118,6 @@ def test_a_changed_byte_is_shown_with_its_line(tmp_path: Path) -> None:
     data[at + 9 : at + 10] = b"4"
     verdict = judged(tmp_path, bytes(data))
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     line = data[:at].count(b"\n") + 1
     assert [place.line for place in verdict.counterexample.places] == [line, line]
     assert "time: 1014" in verdict.counterexample.places[0].text
@@ -137,7 +133,6 @@ def test_bytes_that_are_in_no_journal_are_detected(tmp_path: Path) -> None:
     five(tmp_path)
     verdict = judged(tmp_path, file_of(ROUNDS) + closed((0, "0", 5, "11")))
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert verdict.counterexample.places[0].line == 7 * 10 + 1
 
 
@@ -172,7 +167,6 @@ def test_different_decisions_are_detected(tmp_path: Path) -> None:
         write(tmp_path, node, [*rounds[:5], *other] if node == 3 else rounds, 6)
     verdict = judged(tmp_path, file_of(ROUNDS[:6]))
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert "round 6" in verdict.counterexample.what
     assert "3" in verdict.counterexample.what
 

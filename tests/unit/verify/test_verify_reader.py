@@ -16,17 +16,9 @@ from votesync_cli.verify.reader import BlockBatch, End, Malformed, read
 
 
 def pieces(data: bytes) -> tuple[list[BlockBatch], list[Malformed], End]:
-    runs, faults, end = [], [], None
-    for piece in read(io.BytesIO(data)):
-        if isinstance(piece, BlockBatch):
-            runs.append(piece)
-        elif isinstance(piece, Malformed):
-            faults.append(piece)
-        else:
-            assert end is None
-            end = piece
-    assert end is not None
-    return runs, faults, end
+    *rest, end = read(io.BytesIO(data))
+    assert isinstance(end, End)
+    return [one for one in rest if not isinstance(one, Malformed)], [one for one in rest if isinstance(one, Malformed)], end
 
 
 def placed(data: bytes) -> list[tuple[int, bytes, bytes]]:
@@ -162,7 +154,7 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it() -> None:
 
     stream = Long()
     tracemalloc.start()
-    found = list(read(stream))  # type: ignore[arg-type]
+    found = list(read(stream))
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     faults = [piece for piece in found if isinstance(piece, Malformed)]

@@ -9,13 +9,12 @@ from tempfile import TemporaryDirectory
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from verify_maker import Row, file_of, good_rounds
+from verify_maker import Row, file_of, good_rounds, verdicts
 from votes_maker import NODES, Logs, book_of, drop, events, logs_of, start
 
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.votelog import Event, encode
 from votesync_cli.result import plural
-from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.verify.vote_evidence import load_votes
 from votesync_cli.verify.writers import judge_writers
@@ -25,9 +24,7 @@ MIDDLE = 6
 
 
 def judged(tmp_path: Path, logs: Logs, data: bytes | None = None) -> dict[str, Verdict]:
-    path = tmp_path / "output.txt"
-    path.write_bytes(file_of(ROUNDS) if data is None else data)
-    return {verdict.rule: verdict for verdict in check(path, Evidence(votes=book_of(logs))).verdicts}
+    return verdicts(tmp_path, file_of(ROUNDS) if data is None else data, votes=book_of(logs))
 
 
 def test_a_run_without_faults_passes(tmp_path: Path) -> None:
@@ -56,7 +53,6 @@ def test_rule_18_two_of_five_votes_are_no_majority(tmp_path: Path) -> None:
     _without_votes(logs, MIDDLE, (2, 3, 4))
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     line = 11 * (MIDDLE - 1) + 1
     assert verdict.counterexample.places[0].line == line
     assert f"lines {line} to {line + 10}" in verdict.counterexample.what
@@ -94,7 +90,6 @@ def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path: Path) ->
     _listed(logs, (0, 1, 2, 3), (0, 1, 2, 3, 4))
     _without_votes(logs, MIDDLE + 2, (2, 3, 4))
     verdict = judged(tmp_path, logs)["majority"]
-    assert verdict.counterexample is not None
     assert "only 2 of 5 votes" in verdict.counterexample.what
 
 
@@ -204,7 +199,6 @@ def test_logs_without_start_prove_nothing(tmp_path: Path) -> None:
 
 def test_the_votes_behind_an_open_end_are_those_of_its_own_round(tmp_path: Path) -> None:
     shown = judged(tmp_path, logs_of(ROUNDS), file_of(ROUNDS)[:-100])["complete"].counterexample
-    assert shown is not None
     assert {vote["round"] for vote in shown.votes} == {len(ROUNDS)}
 
 
@@ -213,7 +207,6 @@ def test_a_forged_separator_is_detected(tmp_path: Path) -> None:
     at = data.index(b"Container 3", 3000)
     verdict = judged(tmp_path, logs_of(ROUNDS), data[:at] + SEPARATOR + data[at:])["majority"]
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert "bytes, but the one voted on at this offset has" in verdict.counterexample.what
 
 
@@ -232,76 +225,40 @@ def test_a_round_with_two_decided_contents_fails(tmp_path: Path) -> None:
 # --- one writer ---
 
 
+def _line(logs: Logs, kind: str, node: int = 0) -> Event:
+    """What a node logged about the round in the middle."""
+    (event,) = [event for event in events(logs, kind, MIDDLE) if event["node"] == node]
+    return event
+
+
+def _put_before(logs: Logs, kind: str, node: int, event: Event) -> None:
+    logs[node].insert(logs[node].index(_line(logs, kind, node)), event | {"node": node})
+
+
 def _other_writer(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    drop(logs, event)
-    at = logs[2].index(events(logs, "vote", MIDDLE)[1])
-    logs[2].insert(at + 1, event | {"node": 2})
+    _put_before(logs, "turn", 2, _line(logs, "turn", 3))
+    drop(logs, _line(logs, "turn", 3))
 
 
-def _two_writers(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    at = next(place for place, other in enumerate(logs[0]) if other["event"] == "written" and other["round"] == MIDDLE)
-    logs[0].insert(at, event | {"node": 0})
-
-
-def _other_bytes(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    event["turns"][0][1] += 1
-
-
-def _too_few_bytes(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    event["turns"][0][2] -= 1
-
-
-def _beyond_the_round(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 4]
-    event["turns"][0][2] += 1
-
-
-def _never_granted(logs: Logs) -> None:
-    drop(logs, *events(logs, "grant", MIDDLE))
-
-
-def _two_leaders(logs: Logs) -> None:
-    (event,) = events(logs, "grant", MIDDLE)
-    logs[4].insert(-1, event | {"node": 4, "round": 99})
-
-
-def _granted_twice(logs: Logs) -> None:
-    (event,) = events(logs, "grant", MIDDLE)
-    logs[0].insert(logs[0].index(event), dict(event))
-
-
-def _overlapping(logs: Logs) -> None:
-    drop(logs, *events(logs, "written", MIDDLE))
-
-
-def _older_than_known(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    logs[3].insert(-1, dict(event))
-
-
-def _older_term(logs: Logs) -> None:
-    (event,) = [event for event in events(logs, "turn", MIDDLE) if event["node"] == 3]
-    logs[3].insert(logs[3].index(event), event | {"event": "follow", "term": 2, "leader": 1})
+def _shift_turn(logs: Logs, node: int, start: int = 0, end: int = 0) -> None:
+    (turn,) = _line(logs, "turn", node)["turns"]
+    turn[1:] = turn[1] + start, turn[2] + end
 
 
 @pytest.mark.parametrize(
     ("damage", "what"),
     [
         (_other_writer, "was written by node 2, but belongs to node 3"),
-        (_two_writers, "was written by nodes"),
-        (_other_bytes, "instead of byte"),
-        (_too_few_bytes, "but ends at byte"),
-        (_beyond_the_round, "but ends at byte"),
-        (_never_granted, "never granted"),
-        (_two_leaders, "both led term 1"),
-        (_granted_twice, "was granted twice"),
-        (_overlapping, "before round 6 was written"),
-        (_older_than_known, "although it knew of a newer one"),
-        (_older_term, "went back from term 2 to term 1"),
+        (lambda logs: _put_before(logs, "written", 0, _line(logs, "turn", 3)), "was written by nodes"),
+        (lambda logs: _shift_turn(logs, 3, start=1), "instead of byte"),
+        (lambda logs: _shift_turn(logs, 3, end=-1), "but ends at byte"),
+        (lambda logs: _shift_turn(logs, 4, end=1), "but ends at byte"),  # beyond the round
+        (lambda logs: drop(logs, _line(logs, "grant")), "never granted"),
+        (lambda logs: logs[4].insert(-1, _line(logs, "grant") | {"node": 4, "round": 99}), "both led term 1"),
+        (lambda logs: _put_before(logs, "grant", 0, _line(logs, "grant")), "was granted twice"),
+        (lambda logs: drop(logs, _line(logs, "written")), "before round 6 was written"),
+        (lambda logs: logs[3].insert(-1, _line(logs, "turn", 3)), "although it knew of a newer one"),
+        (lambda logs: _put_before(logs, "turn", 3, start(3) | {"event": "follow", "term": 2}), "back from term 2 to term 1"),
     ],
 )
 def test_promise_6_each_violation_is_detected(tmp_path: Path, damage: Callable[[Logs], None], what: str) -> None:
@@ -309,20 +266,14 @@ def test_promise_6_each_violation_is_detected(tmp_path: Path, damage: Callable[[
     damage(logs)
     verdict = judged(tmp_path, logs)["one-writer"]
     assert verdict.status is Status.FAIL
-    assert verdict.counterexample is not None
     assert what in verdict.counterexample.what
-
-
-def _attempt(logs: Logs, index: int, **changed: object) -> Event:
-    (event,) = events(logs, "grant", index)
-    return event | {"attempt": 1, "turn": 2, "turns": event["turns"][2:], "reason": "timeout", **changed}
 
 
 def test_a_superseded_writer_may_repeat_decided_bytes(tmp_path: Path) -> None:
     """Node 3 stalls in its turn, the leader writes it and the rest, node 3 wakes up and writes what it was to write."""
     logs = logs_of(ROUNDS)
     (grant,) = events(logs, "grant", MIDDLE)
-    again = _attempt(logs, MIDDLE, absent=[1, 2, 3, 4])
+    again = grant | {"attempt": 1, "turn": 2, "turns": grant["turns"][2:], "reason": "timeout", "absent": [1, 2, 3, 4]}
     logs[0].insert(logs[0].index(grant) + 2, again)
     last = grant["turns"][-1][3]
     turn = {"event": "turn", "round": MIDDLE, "attempt": 1, "turns": [[2, grant["turns"][2][2], last]], "position": last}

@@ -42,13 +42,9 @@ def history_lines(rounds: list[list[Row]], session: str) -> list[dict[str, Any]]
         for node, name, time, text in rows:
             if name == session:
                 seq += 1
-                lines.append(
-                    {"event": "invoke", "session": session, "seq": seq, "time": time, "text": text, "node": node,
-                     "mono": 100 * number}
-                )  # fmt: skip
-                acked = 100 * number + 50
-                place = {"round": number + 1, "offset": None}
-                lines.append({"event": "ok", "session": session, "seq": seq, **place, "mono": acked})
+                own = {"session": session, "seq": seq}
+                lines.append({"event": "invoke", **own, "time": time, "text": text, "node": node, "mono": 100 * number})
+                lines.append({"event": "ok", **own, "round": number + 1, "offset": None, "mono": 100 * number + 50})
     begin = {"event": "begin", "session": session, "from": 1, "to": seq, "boot": "b", "mono": 0, "ts": 1.0}
     counts = {"acked": seq, "unknown": 0, "failed": 0, "complete": True}
     done = {"event": "done", "session": session, **counts, "mono": 9, "ts": 2.0}
@@ -69,16 +65,16 @@ def write_history(path: Path, lines: list[dict[str, Any]]) -> Path:
     return path
 
 
-def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None) -> dict[str, Verdict]:
+def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> dict[str, Verdict]:
     """The verdicts on a file, by rule."""
-    return {verdict.rule: verdict for verdict in report(directory, data, histories).verdicts}
+    return {verdict.rule: verdict for verdict in report(directory, data, histories, **evidence).verdicts}
 
 
-def report(directory: Path, data: bytes, histories: list[Path] | None = None) -> Report:
+def report(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> Report:
     """The report on a file."""
     path = directory / "output.txt"
     path.write_bytes(data)
-    return check(path, Evidence(read_histories(histories) if histories else None))
+    return check(path, Evidence(read_histories(histories) if histories else None, **evidence))
 
 
 def failed(found: dict[str, Verdict]) -> set[str]:
