@@ -63,7 +63,7 @@ class FileMeter(Tally):
     def look(self, seconds: float) -> tuple[Table, str]:
         """The rates since the last look, `seconds` after the start: a table of messages, and a sentence about rounds."""
         (before, counts, size), self._last_look = self._last_look, (seconds, dict(self.counts), self.size)
-        passed = max(seconds - before, 1e-6)
+        passed = max(seconds - before, 0.1)  # the first looks come at once, and would show a spike
         rates = {pattern: (count - counts[pattern]) / passed for pattern, count in self.counts.items()}
         rounds = rates.pop(ROUND_END)
         self.rates.append(messages := sum(rates.values()))

@@ -212,12 +212,8 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
 def _runs(trace: RoundTrace, grant: Grant) -> list[_Run]:
     lines = (line for line in trace.turns if line.term == grant.term and line.attempt == grant.attempt and line.turns)
     done = {(max(line.numbers), line.node): line for line in lines}
-    writers = (
-        (number, grant.node if turn.owner in grant.absent else turn.owner)
-        for number, turn in enumerate(grant.turns, grant.turn)
-    )
     runs = []
-    for writer, group in groupby(writers, key=lambda item: item[1]):
+    for writer, group in groupby(enumerate(grant.writers, grant.turn), key=lambda item: item[1]):
         numbers = [number for number, _ in group]
         first, last = numbers[0], numbers[-1]
         runs.append(_Run(first, last, writer, done.get((last, writer), done.get((first, writer)))))

@@ -25,14 +25,9 @@ def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.sock
     Raises: EnvironmentFault.
     """
     for port in [wanted] if wanted is not None else range(first, first + tried):
-        sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            sock.bind((host, port))
-            sock.listen()  # the browser may be faster than the server
-            return sock
+            return socket.create_server((host, port))  # it listens at once: the browser may be faster than the server
         except OSError as error:
-            sock.close()
             if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                 raise EnvironmentFault(f"Cannot listen on {host}:{port}: {error.strerror}.", "Choose another --port.") from None
     raise EnvironmentFault(f"Port {wanted or first} is in use.", "Choose another one: --port 9000")

@@ -17,6 +17,7 @@ from votesync_cli.errors import UsageError
 
 Role = Literal["links", "node", "client"]
 OUTPUT = "output.txt"
+JOURNAL_DIR = "journal"  # in a node's data directory
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,13 +21,13 @@ from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import HISTORY, from_here
-from votesync_cli.project.services import OUTPUT, ComposeProject
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.rules_journal import JOURNAL_DIR, journal_dirs
+from votesync_cli.verify.rules_journal import journal_dirs
 from votesync_cli.verify.vote_evidence import VoteBook, load_votes
 from votesync_cli.votes.recording import Deed, Recording, deeds_of, pauses, read_recording
 

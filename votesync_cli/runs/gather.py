@@ -18,11 +18,10 @@ from node_runtime import platform
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files
-from votesync_cli.project.services import OUTPUT, ComposeProject
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
-from votesync_cli.verify.rules_journal import JOURNAL_DIR
 from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
 
 MOST_BYTES = 1024 * 1024 * 1024  # that one run keeps

@@ -24,11 +24,11 @@ from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import rendered
+from votesync_cli.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, line_at, names, text_of
 from votesync_cli.verify.verdict import Place
 
-JOURNAL_DIR = "journal"
 _CHUNK = 1024 * 1024
 _ATTEMPTS = 3  # to read a journal whose node deletes old files meanwhile
 

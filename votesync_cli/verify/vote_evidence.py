@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, pairwise
@@ -383,50 +383,24 @@ def nodes_of(bits: int) -> list[int]:
     return [node for node in range(bits.bit_length()) if bits >> node & 1]
 
 
-class Makings:
-    """Tells how often a node's cluster had been made anew when it said something: it had rounds and starts with none."""
-
-    def __init__(self) -> None:
-        self._made: dict[int, int] = {}
-        self._reached: dict[int, int] = {}
-
-    def of(self, event: Event) -> int:
-        """0, or how many times `up --fresh` was told before; events of a node are given in the order of its log."""
-        node, index = event["node"], event.get("round", 0)
-        is_first = event["event"] == "start" and event.get("last") == 0 and not event.get("recovering")
-        if is_first and not event.get("joins") and self._reached.get(node):
-            self._made[node], self._reached[node] = self._made.get(node, 0) + 1, 0
-        self._reached[node] = max(self._reached.get(node, 0), index if isinstance(index, int) else 0)
-        return self._made.get(node, 0)
-
-
-class Repeats:
-    """Tells what was read before: the log of a node that runs on is recorded with a run, and read from its beginning later.
+def _without_repeats(events: Iterable[Event]) -> Iterator[Event]:
+    """Skip what was read before: the log of a node that runs on is recorded with a run, and read from its beginning later.
 
     A life of a node is known by its `start`. Of two copies of a log, one is the beginning of the other, if the events count
     that were removed from it meanwhile (`thinned`).
     """
-
-    def __init__(self) -> None:
-        self._read: dict[tuple[int, float, int], int] = {}  # by life: how many of its events
-        self._now: dict[int, tuple[tuple[int, float, int], int]] = {}  # by node: its life that is being read, and how far
-
-    def has(self, event: Event) -> bool:
-        """Whether this is one of them; events of a node are given in the order of its log."""
-        node, pid = event["node"], event.get("pid")
-        if event["event"] == "start":
-            self._now.pop(node, None)
-            if isinstance(pid, int):
-                self._now[node] = (node, event["ts"], pid), 0
-        if node not in self._now:
-            return False
-        life, before = self._now[node]
-        after = before + (event["count"] if event["event"] == "thinned" and isinstance(event.get("count"), int) else 1)
-        self._now[node] = life, after
-        if after <= self._read.get(life, 0):
-            return True
-        self._read[life] = after
-        return False
+    furthest: Counter[object] = Counter()  # by life: how many of its events were read
+    reading: dict[int, tuple[object, int]] = {}  # by node: its life that is being read, if it has a name, and how far
+    for event in events:
+        node, kind = event["node"], event["event"]
+        life, count = reading.get(node, (None, 0))
+        if kind == "start":
+            life, count = (node, event["ts"], event["pid"]) if isinstance(event.get("pid"), int) else None, 0
+        count += event["count"] if kind == "thinned" and isinstance(event.get("count"), int) else 1
+        reading[node] = life, count
+        if life is None or count > furthest[life]:
+            furthest[life] = count
+            yield event
 
 
 def _decode(line: bytes) -> Event | None:
@@ -447,16 +421,19 @@ def load_votes(lines: Iterable[bytes]) -> VoteBook:
     What `docker compose logs` puts before a line is passed over, and so is any line that is no event. A node that had
     rounds and starts with none was made anew (`up --fresh`): what the logs say of the cluster before is forgotten.
     """
-    book, newest, makings, repeats = VoteBook(), 0, Makings(), Repeats()
-    for line in lines:
-        event = _decode(line[max(0, line.find(b"{")) :])
-        if event is None or repeats.has(event):
-            continue
+    book, newest = VoteBook(), 0
+    remade, has_rounds = defaultdict[int, int](int), set[int]()
+    for event in _without_repeats(filter(None, (_decode(line[max(0, line.find(b"{")) :]) for line in lines))):
+        node = event["node"]
         if event["event"] == "start":
-            check_format(f"The vote log of node {event['node']}", event.get("version"), votelog.VERSION)
-        making = makings.of(event)
-        if making > newest:
-            book, newest = VoteBook(), making
-        if making == newest:
+            check_format(f"The vote log of node {node}", event.get("version"), votelog.VERSION)
+            if node in has_rounds and event.get("last") == 0 and not event.get("recovering") and not event.get("joins"):
+                remade[node] += 1
+                has_rounds.remove(node)
+        elif event.get("round"):
+            has_rounds.add(node)
+        if remade[node] > newest:
+            book, newest = VoteBook(), remade[node]
+        if remade[node] == newest:
             book.add(event)
     return book

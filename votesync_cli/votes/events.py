@@ -166,6 +166,11 @@ class Grant(AboutRound):
     absent: tuple[int, ...]
     reason: str = ""
 
+    @property
+    def writers(self) -> list[int]:
+        """Who is to write each of the turns."""
+        return [self.node if turn.owner in self.absent else turn.owner for turn in self.turns]
+
 
 class Turn(AboutRound):
     """A writer wrote these turns; the file is correct up to `position`."""

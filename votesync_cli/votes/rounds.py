@@ -406,16 +406,14 @@ def _counts(vote: Vote, index: int, proposal: Proposal, end: Event, *, sure: boo
 
 def _with_stand_ins(first: Grant, grants: Collection[Grant]) -> tuple[TurnView, ...]:
     """The turns, with the leader as stand-in where it wrote for an absent owner. Later grants override earlier ones."""
-    stand_in: dict[int, int] = {}
+    turns = list(first.turns)
     for grant in sorted(grants, key=lambda grant: (grant.term, grant.seq)):
-        for number, turn in enumerate(first.turns, first.turn):
-            if number >= grant.turn:
-                stand_in.pop(number, None)
-                if turn.owner in grant.absent and turn.owner != grant.node:
-                    stand_in[number] = grant.node
-    if not stand_in:
-        return first.turns
-    return tuple(turn._replace(stand_in=stand_in.get(number)) for number, turn in enumerate(first.turns, first.turn))
+        for place in range(grant.turn - first.turn, len(turns)):
+            owner = turns[place].owner
+            stand_in = grant.node if owner in grant.absent and owner != grant.node else None
+            if stand_in != turns[place].stand_in:
+                turns[place] = turns[place]._replace(stand_in=stand_in)
+    return tuple(turns)
 
 
 def fold_rounds(events: Iterable[Event]) -> tuple[list[RoundView], dict[int, RoundTrace]]:

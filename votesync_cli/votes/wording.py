@@ -147,8 +147,7 @@ def past(event: Event) -> str | None:
 def _granted(grant: events.Grant) -> str:
     anew = f" again ({grant.reason or 'nobody wrote'})" if grant.attempt or grant.reason else ""
     others = " and the following ones" if len(grant.turns) > 1 else ""
-    writers = [grant.node if turn.owner in grant.absent else turn.owner for turn in grant.turns]
-    ways = ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(writers)]
+    ways = ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
     stands = sorted({turn.owner for turn in grant.turns if turn.owner in grant.absent and turn.owner != grant.node})
     place = f", in place of {listed(stands)}" if stands else ""
     order = " then ".join(ways[:8]) + (" …" if len(ways) > 8 else "")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from math import log2
 
 LEAST = 4.0  # pixels between any two events
@@ -27,10 +27,11 @@ class Axis:
         self._times = sorted(set(times)) or [0]
         self._places = [0.0]
         self.breaks: list[tuple[float, int]] = []  # the middle of each shortened period, and its microseconds
-        under_way = _merged(busy)
+        busy = sorted(busy)
+        busy_until = list(accumulate((end for _, end in busy), max, initial=self._times[0]))  # of the first 0, 1, 2 … periods
         for start, end in pairwise(self._times):
             room = LEAST + DOUBLED * log2(1 + (end - start) / SHORT)
-            if not _touches(under_way, start, end):
+            if busy_until[bisect_left(busy, (end, end))] <= start:
                 if room > IDLE:
                     self.breaks.append((self._places[-1] + IDLE / 2, end - start))
                 room = IDLE if room > IDLE else room * BETWEEN
@@ -49,20 +50,3 @@ class Axis:
         right = min(max(1, bisect_left(times, t)), len(times) - 1)
         a, b = times[right - 1], times[right]
         return places[right - 1] + (t - a) / (b - a) * (places[right] - places[right - 1])
-
-
-def _merged(busy: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Merge overlapping periods."""
-    out: list[tuple[int, int]] = []
-    for start, end in sorted(busy):
-        if out and start <= out[-1][1]:
-            out[-1] = (out[-1][0], max(out[-1][1], end))
-        else:
-            out.append((start, end))
-    return out
-
-
-def _touches(busy: Sequence[tuple[int, int]], start: int, end: int) -> bool:
-    """Whether any period overlaps this one."""
-    place = bisect_left(busy, (end, end)) - 1
-    return place >= 0 and busy[place][1] > start

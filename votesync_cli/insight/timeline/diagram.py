@@ -202,9 +202,7 @@ def _window(recording: Recording, traces: Mapping[int, RoundTrace], choice: Diag
     """The time to draw; chosen rounds limit it."""
     times = [event.t for event in (*recording.events[:1], *recording.events[-1:])]
     if choice.clients and choice[:2] == (None, None):
-        times += [sent.invoked for sent in recording.sent.values()] + [
-            s.answered for s in recording.sent.values() if s.answered
-        ]
+        times += [t for sent in recording.sent.values() for t in (sent.invoked, sent.answered or sent.invoked)]
     start, end = min(times, default=0), max(times, default=0)
     spells = [spell for trace in traces.values() if (spell := spell_of(trace)) is not None]
     if spells and choice.first is not None:
