@@ -201,7 +201,7 @@ def _print(result: Any, common: Common) -> int:
     else:
         from votesync_cli.views import page
 
-        page.show(result, common)
+        page.show_result(result, common)
     sys.stdout.flush()
     return int(result.exit_code)
 

@@ -118,7 +118,7 @@ def gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         path = store.make(tmp_path / ".votesync" / "runs", at)
         maker.keep(path)
         run = store.Run(path, "lab", "local", 5, 5, at, kept=at, ended=at, size=len(maker.file), final=True)
-        continues = store.write(replace(run, continues=continues, begins_at=begins)).name
+        continues = store.write_run(replace(run, continues=continues, begins_at=begins)).name
         begins, at = len(maker.file), at + timedelta(hours=1)
         maker.logs = {node: [] for node in maker.logs}
     maker.keep(tmp_path / "shared_data")
@@ -186,8 +186,8 @@ def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(
     """The logs are read one after the other: that of a follower has votes on newer rounds."""
     maker = story()
     for index in range(7, 20):
-        told: dict[str, Any] = {"first": index, "round": index, "digest": f"new{index}", "ok": True, "reason": "yes"}
-        maker.say(4, "vote", at=maker.now + index, **told, persist_us=300)
+        vote: dict[str, Any] = {"first": index, "round": index, "digest": f"new{index}", "ok": True, "reason": "yes"}
+        maker.say(4, "vote", at=maker.now + index, **vote, persist_us=300)
     run = maker.keep(tmp_path / "run")
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
 

@@ -17,7 +17,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.snapshot import Board, Meter, board
 from votesync_cli.result import Answer, Result
-from votesync_cli.views.page import show
+from votesync_cli.views.page import show_result
 from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import console
 from votesync_cli.views.top import watch
@@ -34,7 +34,7 @@ def shown(result: Result, columns: int, monkeypatch: pytest.MonkeyPatch, look: C
     main, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     with os.fdopen(terminal, "w", encoding="utf-8") as stream:
-        show(result, look or Common(no_color=True), stream)
+        show_result(result, look or Common(no_color=True), stream)
     return written(main).replace("\r\n", "\n").splitlines()
 
 
@@ -85,7 +85,7 @@ def test_in_a_pipe_sentences_wrap_only_where_columns_is_set_and_never_with_plain
     def widest(columns: str, look: Common) -> int:
         monkeypatch.setenv("COLUMNS", columns)
         stream = io.StringIO()
-        show(Answer(("word " * 50,), ()), look, stream)
+        show_result(Answer(("word " * 50,), ()), look, stream)
         return max(map(len, stream.getvalue().splitlines()))
 
     assert widest("60", Common()) <= 60

@@ -89,7 +89,7 @@ def files(run: store.Run) -> set[str]:
 
 
 def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) -> None:
-    opened = recorder.opened(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
+    opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
     assert opened.name == "2026-11-24T12-00-00Z"
     recorder.note_deed(lab, "kill", "cluster_sync_1")
     run = recorder.finish(engine, lab)
@@ -103,14 +103,14 @@ def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) ->
     settings = json.loads((run.path / "settings.json").read_text())
     assert (settings["asked"], settings["engine"]) == ({"nodes": 2}, "memory")
     assert (run.path.parent / "latest").resolve() == run.path.resolve()
-    assert store.read(run.path) == run
+    assert store.read_run(run.path) == run
     assert store.current(lab) is None
     (lab.shared_dir / "output.txt").write_text("something else")
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
 
 def test_a_run_whose_cluster_has_grown_is_complete(lab: ComposeProject, engine: Engine) -> None:
-    recorder.opened(replace(lab, services=lab.nodes[:1]), "memory", {}, Beginning(NOON, 0))
+    recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, Beginning(NOON, 0))
     run = recorder.finish(engine, lab)
     assert (run.nodes, store.has_all_votes(run)) == (2, True)
 
@@ -122,13 +122,13 @@ def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_diffe
     for path, text in zip(made.outputs.values(), texts, strict=False):
         path.parent.mkdir(parents=True)
         path.write_text(text)
-    run = recorder.keep(Engine(), made, end=True)
+    run = recorder.record_run(Engine(), made, end=True)
     assert [name for name in files(run) if name.startswith("copies/")] == ["copies/node_2.txt"] * differs
     case = Case.recorded(run.path)
     verdict = check(case.file, case.evidence(), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
-    found = verdict.counterexample.what if verdict.counterexample is not None else ""
-    assert found == ("the copy of node 2 differs from the others at byte 10" if differs else "")
+    what = verdict.counterexample.what if verdict.counterexample is not None else ""
+    assert what == ("the copy of node 2 differs from the others at byte 10" if differs else "")
 
 
 def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: Path) -> None:
@@ -144,7 +144,7 @@ def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: P
 
 
 def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: Engine) -> None:
-    opened = recorder.opened(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
+    opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
     for done in (FaultDone("cut 0 -> 1", (0,), {}), heal_nodes(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
         record_fault(lab, done)
     noted = [json.loads(line)["what"] for line in (opened.path / "faults.jsonl").read_text().splitlines()]
@@ -152,24 +152,24 @@ def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: En
 
 
 def test_a_cluster_without_a_run_gets_one(lab: ComposeProject, engine: Engine) -> None:
-    run = recorder.keep(engine, lab)
+    run = recorder.record_run(engine, lab)
     assert run.state == "open"
     assert store.current(lab) == run
-    again = recorder.keep(engine, lab, end=True)
+    again = recorder.record_run(engine, lab, end=True)
     assert again.path == run.path
     assert again.state == "kept"
 
 
 def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab: ComposeProject) -> None:
-    first = recorder.opened(lab, "memory", {}, Beginning(NOON, 0))
-    second = recorder.opened(lab, "memory", {}, Beginning(NOON, 99))
+    first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
+    second = recorder.open_run(lab, "memory", {}, Beginning(NOON, 99))
     assert [run.state for run in store.all_runs(first.path.parent)] == ["lost", "open"]
     assert second.continues == first.name
 
 
 def test_a_failing_engine_costs_only_its_log(lab: ComposeProject, engine: Engine) -> None:
     engine.trouble["cluster_sync_1"] = EnvironmentFault("The daemon has gone.", "")
-    run = recorder.keep(engine, lab, end=True)
+    run = recorder.record_run(engine, lab, end=True)
     assert [what for what in run.missing if "The daemon has gone" in what] == list(run.missing)
     assert "votes/cluster_sync_2.log" in files(run)
     assert run.state == "kept"
@@ -177,7 +177,7 @@ def test_a_failing_engine_costs_only_its_log(lab: ComposeProject, engine: Engine
 
 def test_recording_does_not_wait_for_a_hanging_engine(lab: ComposeProject, engine: Engine) -> None:
     engine.hangs.add("cluster_sync_1")
-    run = recorder.keep(engine, lab, end=True, budget=Budget(1 << 30, time.monotonic() + 2))
+    run = recorder.record_run(engine, lab, end=True, budget=Budget(1 << 30, time.monotonic() + 2))
     assert any("cluster_sync_1" in what and "in time" in what for what in run.missing)
     assert "votes/cluster_sync_1.log" not in files(run)
     assert {"votes/cluster_sync_2.log", "output.txt", "history/client_1.jsonl"} <= files(run)
@@ -185,7 +185,7 @@ def test_recording_does_not_wait_for_a_hanging_engine(lab: ComposeProject, engin
 
 def test_omitted_evidence_is_listed(lab: ComposeProject, engine: Engine) -> None:
     engine.lines = 1000
-    run = recorder.keep(engine, lab, end=True, budget=Budget(len(BLOCK) * 3 + 900, time.monotonic() + 60))
+    run = recorder.record_run(engine, lab, end=True, budget=Budget(len(BLOCK) * 3 + 900, time.monotonic() + 60))
     assert "output.txt" in files(run), "it comes before all else"
     log = (run.path / "votes" / "cluster_sync_1.log").read_text()
     assert log.endswith("of cluster_sync_1\n")
@@ -200,9 +200,9 @@ def test_a_directory_that_cannot_be_written_causes_one_warning(
     lab.state_dir.mkdir(exist_ok=True)
     (lab.state_dir / "runs").write_text("not a directory")
     assert recorder.finish(engine, lab) is None
-    said = capsys.readouterr().err
-    assert said.startswith("note: the run is not recorded: ")
-    assert said.count("\n") == 1
+    note = capsys.readouterr().err
+    assert note.startswith("note: the run is not recorded: ")
+    assert note.count("\n") == 1
     assert (lab.state_dir / "runs").read_text() == "not a directory"
 
 
@@ -210,7 +210,7 @@ def test_a_directory_that_cannot_be_written_causes_one_warning(
 def test_ctrl_c_leaves_the_run_unchanged(
     lab: ComposeProject, engine: Engine, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = recorder.keep(engine, lab)
+    before = recorder.record_run(engine, lab)
     kept = {file: (before.path / file).read_bytes() for file in files(before)}
 
     def interrupted(*_: object, **__: object) -> bool:
@@ -219,28 +219,28 @@ def test_ctrl_c_leaves_the_run_unchanged(
     (lab.shared_dir / "output.txt").write_text(BLOCK * 9)
     monkeypatch.setattr(gather, "copy_journal" if name == "client_1" else "copy_logs", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        recorder.keep(engine, lab, end=True)
+        recorder.record_run(engine, lab, end=True)
     assert {file: (before.path / file).read_bytes() for file in files(before)} == kept
-    assert store.read(before.path) == before
+    assert store.read_run(before.path) == before
     assert list(before.path.glob(".new-*")) == []
 
 
 def test_an_interrupted_recording_is_detected_and_repaired(lab: ComposeProject, engine: Engine) -> None:
-    run = recorder.keep(engine, lab)
+    run = recorder.record_run(engine, lab)
     marker = json.loads((run.path / "run.json").read_text()) | {"gathering": True}
     (run.path / "run.json").write_text(json.dumps(marker))
     (run.path / ".new-1" / "votes").mkdir(parents=True)
-    half = store.read(run.path)
+    half = store.read_run(run.path)
     assert half.state == "half"
-    assert recorder.keep(engine, lab, end=True).state == "kept"
+    assert recorder.record_run(engine, lab, end=True).state == "kept"
     assert not (run.path / ".new-1").exists()
 
 
 def test_a_second_recording_never_loses_evidence(lab: ComposeProject, engine: Engine) -> None:
-    run = recorder.keep(engine, lab)
+    run = recorder.record_run(engine, lab)
     engine.lines = 3  # as when a service was made anew
     engine.remove(lab, "cluster_sync_2")
-    again = recorder.keep(engine, lab, end=True)
+    again = recorder.record_run(engine, lab, end=True)
     for name in ("cluster_sync_1", "cluster_sync_2"):
         assert (again.path / "votes" / f"{name}.log").read_text().count("\n") == 20
     assert again.path == run.path
@@ -248,7 +248,7 @@ def test_a_second_recording_never_loses_evidence(lab: ComposeProject, engine: En
 
 @pytest.mark.parametrize("is_left", [True, False])
 def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engine: Engine, *, is_left: bool) -> None:
-    first = recorder.opened(lab, "memory", {}, Beginning(NOON, 0))
+    first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
     begun = recorder.begin(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], anew=False)
     engine.faults["prepare lab"] = KeyboardInterrupt()
     for name in ("cluster_sync_2",) if is_left else ("cluster_sync_1", "cluster_sync_2"):
@@ -261,7 +261,7 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engin
 
 
 def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab: ComposeProject, engine: Engine) -> None:
-    recorder.opened(lab, engine.name, {}, Beginning(NOON))
+    recorder.open_run(lab, engine.name, {}, Beginning(NOON))
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
     begun = recorder.begin(engine, lab, again, anew=False)
     engine.lines = 30  # the cluster goes on until its nodes are removed
@@ -277,7 +277,7 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab: Compo
 def test_concurrent_recordings_do_not_interfere(
     lab: ComposeProject, engine: Engine, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    run = recorder.opened(lab, "memory", {}, Beginning(NOON, 0))
+    run = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
     with project_files.locked(run.path / store.LOCK, 0.0, "busy"), pytest.MonkeyPatch.context() as patch:
         patch.setattr(recorder, "LOCK_WAIT", 0.1)
         assert recorder.finish(engine, lab) is None
@@ -301,6 +301,6 @@ def test_down_stops_clients_then_nodes_and_reports_failures(lab: ComposeProject,
 
 def test_without_a_compose_file_the_logs_are_recorded(lab: ComposeProject, engine: Engine) -> None:
     bare = ComposeProject("lab", lab.directory, lab.file, ())
-    run = recorder.keep(engine, bare, end=True)
+    run = recorder.record_run(engine, bare, end=True)
     assert "votes/cluster_sync_1.log" in files(run)
     assert run.messages is None

@@ -35,7 +35,7 @@ def run(tmp_path: Path) -> store.Run:
     journal.mkdir(parents=True)
     (journal / "00000001.log").write_bytes(b"VSJL" + bytes(4092))
     (path / store.LOCK).write_text("12\n")
-    return store.write(store.Run(path, "lab", "local", 5, 5, NOON, NOON, NOON))
+    return store.write_run(store.Run(path, "lab", "local", 5, 5, NOON, NOON, NOON))
 
 
 def few(size: int) -> Budget:
@@ -109,7 +109,7 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 
 def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Path) -> None:
     first = pack_run(run, tmp_path / "one.tar.gz", force=False)
-    moved = store.read(run.path.rename(tmp_path / run.name))
+    moved = store.read_run(run.path.rename(tmp_path / run.name))
     (moved.path / store.MARKER).touch()
     (moved.path / store.MARKER).chmod(0o600)
     again = pack_run(moved, tmp_path / "two.tar.gz", force=False)
@@ -128,8 +128,8 @@ def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> Non
     assert unpacked(tmp_path / "run.tar.gz") == out, "once is enough"
     before = {name: (run.path / name).read_bytes() for name, _ in store.files_of(run.path) if name != store.LOCK}
     assert {name: (out / name).read_bytes() for name, _ in store.files_of(out)} == before
-    found = store.read(out)
-    assert found.to_json() == run.to_json()
+    record = store.read_run(out)
+    assert record.to_json() == run.to_json()
 
 
 def test_an_archive_is_overwritten_only_with_force(run: store.Run, tmp_path: Path) -> None:

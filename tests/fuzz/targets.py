@@ -27,7 +27,7 @@ from node_runtime.protocol.messages import GENESIS, Message, Policy
 from tests.component.disk_bench import SimBench, fill, make_rounds, open_journal
 from votesync_cli.chaos.fault_words import parse_fault
 from votesync_cli.errors import UsageError
-from votesync_cli.verify.reader import BlockBatch, End, read
+from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
 from votesync_cli.verify.vote_evidence import load_votes
 
 TAG = b"cluster1"
@@ -185,10 +185,10 @@ def checkpoint(data: bytes) -> None:
 def shared_file(data: bytes) -> None:
     """A file for verify: every byte is accounted for."""
     end, blocks = None, 0
-    for piece in read(io.BytesIO(data)):
+    for piece in read_blocks(io.BytesIO(data)):
         if isinstance(piece, BlockBatch):
             blocks += len(piece)
-        elif isinstance(piece, End):
+        elif isinstance(piece, FileEnd):
             end = piece
     assert end is not None
     assert end.size == len(data)

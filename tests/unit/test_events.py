@@ -70,8 +70,8 @@ def test_an_event_knows_the_progress_of_its_log() -> None:
     reader = LogReader()
     vote = line(2.0, "vote", 3, first=7, round=7, digest="a", ok=True, reason="yes")
     lines = [start(1.0), vote, line(3.0, "follow", 2, leader=1), start(4.0, last=0, term=0)]
-    found = [event for event in map(reader.read, lines) if event is not None]
-    assert [event.before for event in found] == [Position(0, 1), Position(0, 3), Position(0, 3, 7), Position(1, 0)]
+    events = [event for event in map(reader.read, lines) if event is not None]
+    assert [event.before for event in events] == [Position(0, 1), Position(0, 3), Position(0, 3, 7), Position(1, 0)]
 
 
 def test_times_are_correct_while_a_nodes_clock_is_skewed() -> None:

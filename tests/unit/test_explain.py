@@ -26,19 +26,19 @@ def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanati
 
 @pytest.mark.parametrize(("line", "session", "at"), [(1, "1", 0), (2, "1", 0), (3, "0", 1), (6, "3", 2), (8, "0", 0)])
 def test_a_line_is_resolved_to_its_block_and_position_in_the_round(line: int, session: str, at: int) -> None:
-    found = find_round(story().lines(), Wanted(line=line))
-    assert (found.block.session, found.blocks.index(found.block)) == (session, at)
+    place = find_round(story().lines(), Wanted(line=line))
+    assert (place.block.session, place.blocks.index(place.block)) == (session, at)
 
 
 def test_a_separator_is_resolved_to_its_round() -> None:
-    found = find_round(story().lines(), Wanted(line=7))
-    assert found.block is None
-    assert (found.first, found.last, found.ordinal, len(found.blocks)) == (1, 7, 1, 3)
+    place = find_round(story().lines(), Wanted(line=7))
+    assert place.block is None
+    assert (place.first, place.last, place.ordinal, len(place.blocks)) == (1, 7, 1, 3)
 
 
 def test_the_kth_block_of_a_session_is_its_message_k() -> None:
-    found = find_round(story().lines(), Wanted(message=("3", 2)))
-    assert (found.ordinal, found.block.number, found.block.text) == (3, 2, "2")
+    place = find_round(story().lines(), Wanted(message=("3", 2)))
+    assert (place.ordinal, place.block.number, place.block.text) == (3, 2, "2")
 
 
 @pytest.mark.parametrize("wanted", [Wanted(line=99), Wanted(message=("9", 1)), Wanted(message=("3", 3)), Wanted(offset=7)])
@@ -47,49 +47,49 @@ def test_a_missing_message_is_not_found(wanted: Wanted) -> None:
 
 
 def test_an_open_round_is_found_too() -> None:
-    found = find_round(story().lines()[:2], Wanted(line=1))
-    assert (found.end, found.last) == (None, None)
+    place = find_round(story().lines()[:2], Wanted(line=1))
+    assert (place.end, place.last) == (None, None)
 
 
 def test_the_steps_are_in_order_from_sending_to_acknowledgement() -> None:
-    told = answer(story(), Wanted(message=("0", 1)))
-    first = list(dict.fromkeys(step.kind for step in told.steps))
+    explanation = answer(story(), Wanted(message=("0", 1)))
+    first = list(dict.fromkeys(step.kind for step in explanation.steps))
     assert first == ["sent", "proposed", "vote", "decided", "granted", "wrote", "written", "acked"]
-    assert sum(wait.us for wait in told.waits) == told.steps[-1].t - told.zero
+    assert sum(wait.us for wait in explanation.waits) == explanation.steps[-1].t - explanation.zero
 
 
 def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
-    told = answer(story(), Wanted(line=8))
-    votes = {step.node: step.text for step in told.steps if step.kind == "vote"}
+    explanation = answer(story(), Wanted(line=8))
+    votes = {step.node: step.text for step in explanation.steps if step.kind == "vote"}
     assert votes[2].startswith("node 2 voted no: session")
     assert votes[4].endswith("after the decision")
     assert "its leader" in votes[0]
 
 
 def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first() -> None:
-    found, where = story().recording(), find_round(story().lines(), Wanted(line=1))
-    trace = next(trace for trace in found.traces.values() if trace.winner and trace.winner.ballot)
+    recording, where = story().recording(), find_round(story().lines(), Wanted(line=1))
+    trace = next(trace for trace in recording.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
     trace.written[:] = [replace(report, late={})]
-    told = build_explanation("made", found, trace, where, None)
-    vote = next(step for step in told.steps if step.kind == "vote" and step.node == node)
+    explanation = build_explanation("made", recording, trace, where, None)
+    vote = next(step for step in explanation.steps if step.kind == "vote" and step.node == node)
     assert vote.text.endswith(", which was no longer needed")
     assert (vote.t, vote.sure) == (report.t, False)
-    assert all(step.t <= vote.t for step in told.steps if step.kind == "vote")
+    assert all(step.t <= vote.t for step in explanation.steps if step.kind == "vote")
 
 
 def test_a_stalled_turn_is_the_longest_wait_of_its_round() -> None:
-    told = answer(story(), Wanted(message=("3", 2)))
-    assert told.longest.stage == "anew"
-    assert told.longest.us == 250_000
-    assert told.longest.text == "for node 3, whose turn stalled"
-    assert [step.node for step in told.steps if step.kind == "wrote"] == [0]
+    explanation = answer(story(), Wanted(message=("3", 2)))
+    assert explanation.longest.stage == "anew"
+    assert explanation.longest.us == 250_000
+    assert explanation.longest.text == "for node 3, whose turn stalled"
+    assert [step.node for step in explanation.steps if step.kind == "wrote"] == [0]
 
 
 def test_the_separator_line_is_explained_as_the_end_of_its_round() -> None:
-    told = answer(story(), Wanted(line=7), "7")
-    assert told.why[0] == "Line 7 is the end of round 2, which has 3 blocks (lines 1 to 7, from byte 0)."
+    explanation = answer(story(), Wanted(line=7), "7")
+    assert explanation.why[0] == "Line 7 is the end of round 2, which has 3 blocks (lines 1 to 7, from byte 0)."
 
 
 def test_the_writer_and_the_granting_node_are_named() -> None:
@@ -102,11 +102,11 @@ def test_the_writer_and_the_granting_node_are_named() -> None:
 
 def test_a_manually_paused_writer_is_named() -> None:
     maker = story()
-    found = maker.recording()
-    stalled = found.traces[4].timeouts[0].t
-    found.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
-    told = build_explanation("r4", found, found.traces[4], None, None)
-    assert [step.text for step in told.steps if step.kind == "happening"] == ["node 3 was paused manually for 1.25s"]
+    recording = maker.recording()
+    stalled = recording.traces[4].timeouts[0].t
+    recording.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
+    explanation = build_explanation("r4", recording, recording.traces[4], None, None)
+    assert [step.text for step in explanation.steps if step.kind == "happening"] == ["node 3 was paused manually for 1.25s"]
 
 
 def test_a_stale_writer_is_explained_as_harmless() -> None:
@@ -114,36 +114,36 @@ def test_a_stale_writer_is_explained_as_harmless() -> None:
     position = maker.recording().traces[4].written[0].position
     late = maker.now + 1_000_000
     maker.say(3, "turn", term=1, at=late, round=4, attempt=0, turns=[[0, 0, position]], position=position)
-    told = answer(maker, Wanted(message=("3", 2)))
-    assert any("stale permission" in step.text and step.node == 3 for step in told.steps)
-    assert next(step.text for step in told.steps if step.kind == "wrote").startswith("node 0")
+    explanation = answer(maker, Wanted(message=("3", 2)))
+    assert any("stale permission" in step.text and step.node == 3 for step in explanation.steps)
+    assert next(step.text for step in explanation.steps if step.kind == "wrote").startswith("node 0")
 
 
 def test_missing_histories_and_logs_are_reported() -> None:
     maker = story()
-    found = read_recording([])
-    told = build_explanation("1", found, None, find_round(maker.lines(), Wanted(line=1)), None)
-    assert told.exit_code == 3
-    assert len(told.missing) == 2
-    assert told.why[0].startswith("Lines 1 and 2 are block 1 of 3")
+    recording = read_recording([])
+    explanation = build_explanation("1", recording, None, find_round(maker.lines(), Wanted(line=1)), None)
+    assert explanation.exit_code == 3
+    assert len(explanation.missing) == 2
+    assert explanation.why[0].startswith("Lines 1 and 2 are block 1 of 3")
 
 
 def test_a_replaced_version_of_the_round_is_mentioned() -> None:
     maker = story()
     maker.say(1, "ballot", term=0, at=maker.now - 50_000, round=3, digest="other", count=1, offset=0, size=9, messages={})
-    found = maker.recording()
-    told = build_explanation("r3", found, found.traces[3], None, None)
-    assert any(step.kind == "replaced" for step in told.steps)
-    assert any("never decided" in sentence for sentence in told.why)
+    recording = maker.recording()
+    explanation = build_explanation("r3", recording, recording.traces[3], None, None)
+    assert any(step.kind == "replaced" for step in explanation.steps)
+    assert any("never decided" in sentence for sentence in explanation.why)
 
 
 def test_events_of_another_boot_are_placed_by_wall_clock_time() -> None:
     maker = story()
     shifted = [json.dumps({**json.loads(line), "mono": json.loads(line)["mono"] + 10**12}) for line in maker.logs[4]]
     maker.logs[4] = shifted
-    found = maker.recording()
-    assert found.by_wall == len(shifted)
-    assert max(event.t for event in found.events) < 10**9
+    recording = maker.recording()
+    assert recording.by_wall == len(shifted)
+    assert max(event.t for event in recording.events) < 10**9
 
 
 def test_the_output_fits_and_matches_its_snapshot():
@@ -169,6 +169,6 @@ def test_a_skewed_clock_does_not_move_a_nodes_events() -> None:
         return json.dumps({**head, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})
 
     skewed = line("fault", 20, 3600), line("follow", 30, 3600)
-    found = read_recording([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])
-    assert [event.t for event in found.events] == [10, 20, 30, 40, 50]
-    assert found.by_wall == 0
+    recording = read_recording([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])
+    assert [event.t for event in recording.events] == [10, 20, 30, 40, 50]
+    assert recording.by_wall == 0

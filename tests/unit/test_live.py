@@ -14,7 +14,7 @@ from tests.unit.run_maker import RunMaker, story
 from votesync_cli.app import app
 from votesync_cli.common import Common
 from votesync_cli.insight.timeline.diagram import ARROWS, draw_timeline
-from votesync_cli.insight.timeline.moments import moments
+from votesync_cli.insight.timeline.moments import find_moments
 from votesync_cli.insight.timeline.page import MOST_ROUNDS, ShownMessage, assembled, proof, run_data
 from votesync_cli.live.chronicle import GIVEN_UP, SETTLED, Chronicle
 from votesync_cli.live.chronicle import MOST_ROUNDS as MOST_ROWS
@@ -41,18 +41,18 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words() -> None:
     maker.now += 5_000_000
     maker.say(3, "start", term=2, version=1, cluster="made", nodes=5, pid=1, last=6, writer="turns")
     maker.say(3, "follow", leader=2)
-    found = moments(draw_timeline(maker.recording()))
-    kinds = [moment.kind for moment in found]
+    happened = find_moments(draw_timeline(maker.recording()))
+    kinds = [moment.kind for moment in happened]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
-    (second,) = [moment for moment in found if moment.kind == "election" and moment.term == 2]
+    (second,) = [moment for moment in happened if moment.kind == "election" and moment.term == 2]
     assert second.nodes == (2,)
     assert second.text.startswith("node 2 leads term 2 with the votes of 0, 1 and 2")
     assert [arrow.kind for arrow in second.arrows].count("elects") == 2
     assert second.end - second.t < 1_000_000, (
         "who is started later follows this leader, too, but that is no part of the election"
     )
-    assert all(one.t <= next_one.t for one, next_one in pairwise(found))
+    assert all(one.t <= next_one.t for one, next_one in pairwise(happened))
 
 
 def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> None:
@@ -65,7 +65,7 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> 
         maker.say(0, event, **more)
         maker.say(1, event, at=maker.now + 3000, **more)
     picture = draw_timeline(maker.recording())
-    (healed,) = [moment for moment in moments(picture) if moment.kind == "heal"]
+    (healed,) = [moment for moment in find_moments(picture) if moment.kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
     assert healed.end == max(band.end for band in picture.bands)
 
@@ -201,7 +201,9 @@ def test_an_idle_node_dies_when_the_others_lose_it():
     maker = RunMaker(3)
     maker.now += 60_000_000
     maker.say(0, "peer_down", peer=1, reason="closed")
-    assert [moment.t >= 60_000_000 for moment in moments(draw_timeline(maker.recording())) if moment.kind == "down"] == [True]
+    assert [moment.t >= 60_000_000 for moment in find_moments(draw_timeline(maker.recording())) if moment.kind == "down"] == [
+        True
+    ]
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():

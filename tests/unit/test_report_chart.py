@@ -68,10 +68,10 @@ def test_a_line_has_a_gap_where_there_is_no_data() -> None:
 def test_notes_do_not_overlap_and_fit_the_chart(notes: list[tuple[int, str]]) -> None:
     chart = Chart(380, 100, linear(1000, 1), rows(["row"]), "", above=2)
     chart.notes((value, text, "fault") for value, text in sorted(notes))
-    found = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.svg("", ""))
-    assert bool(found) == bool(notes)
-    for row in {y for _, y, _ in found}:
-        ends = [(float(x), float(x) + 6.4 * len(text)) for x, y, text in found if y == row]
+    texts = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.svg("", ""))
+    assert bool(texts) == bool(notes)
+    for row in {y for _, y, _ in texts}:
+        ends = [(float(x), float(x) + 6.4 * len(text)) for x, y, text in texts if y == row]
         assert all(start >= 0 and end <= 380.1 for start, end in ends)
         assert all(end < start for (_, end), (start, _) in pairwise(ends))
 

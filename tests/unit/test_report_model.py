@@ -77,10 +77,10 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
     ]
     picture = live_picture(maker.recording(), {}, 0, maker.now)
     picture.bands = bands
-    found = stretches(noticed_bands(picture), range(5))
+    spans = stretches(noticed_bands(picture), range(5))
     down = FaultSpan(maker.now, 9_000_000, "down", (3,))
-    assert found[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
-    assert [stretch.text(5) for stretch in found] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
+    assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
+    assert [stretch.text(5) for stretch in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
     assert FaultSpan(0, 1, "cut", (0, 1, 2)).text(3) == "cut at all nodes"
 
 
@@ -142,10 +142,10 @@ def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path: Path) -
         row["mono"] += 7_000_000_000  # another machine's clock, the same time of day
     shifted = tmp_path / "shifted.jsonl"
     shifted.write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-    found = clients(read_histories([shifted]), EPOCH)
-    assert found.by_wall == 2
-    assert found.sends[b"3"][0] == json.loads(history.splitlines()[1])["mono"]
-    assert found.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait
+    people = clients(read_histories([shifted]), EPOCH)
+    assert people.by_wall == 2
+    assert people.sends[b"3"][0] == json.loads(history.splitlines()[1])["mono"]
+    assert people.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait
 
 
 def test_the_rates_add_up_to_the_number_of_messages(model: RunReport) -> None:

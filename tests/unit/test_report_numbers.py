@@ -28,10 +28,10 @@ def test_few_values_have_quantiles_and_an_empty_list_has_none() -> None:
 
 @given(st.lists(st.integers(0, 10**9), min_size=1), st.floats(0.001, 1))
 def test_a_quantile_splits_the_values_at_its_share(values: list[int], share: float) -> None:
-    found = quantile(sorted(values), share)
-    assert found is not None
-    assert sum(value <= found for value in values) >= math.ceil(share * len(values) - 1e-6)
-    assert sum(value < found for value in values) < share * len(values) + 1e-6
+    middle = quantile(sorted(values), share)
+    assert middle is not None
+    assert sum(value <= middle for value in values) >= math.ceil(share * len(values) - 1e-6)
+    assert sum(value < middle for value in values) < share * len(values) + 1e-6
 
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 10**12))
@@ -52,17 +52,17 @@ def test_values_belong_to_the_interval_of_their_time() -> None:
 def test_the_buckets_of_a_histogram_are_adjacent_and_contain_every_value() -> None:
     assert histogram([]) == []
     assert histogram([1000]) == [Bucket(1000, 1334, 1)]
-    found = histogram([0, 1, 1, 999, 1000])
-    assert (found[0].least, found[-1].below) == (0, 1334)
-    assert [bucket.many for bucket in found if bucket.many] == [1, 2, 1, 1]
+    buckets = histogram([0, 1, 1, 999, 1000])
+    assert (buckets[0].least, buckets[-1].below) == (0, 1334)
+    assert [bucket.many for bucket in buckets if bucket.many] == [1, 2, 1, 1]
 
 
 @given(st.lists(st.integers(0, 10**8), min_size=1))
 def test_no_value_is_missing_from_a_histogram(values: list[int]) -> None:
-    found = histogram(sorted(values))
-    assert sum(bucket.many for bucket in found) == len(values)
-    assert all(a.below == b.least for a, b in pairwise(found))
-    assert len(found) <= 70
+    buckets = histogram(sorted(values))
+    assert sum(bucket.many for bucket in buckets) == len(values)
+    assert all(a.below == b.least for a, b in pairwise(buckets))
+    assert len(buckets) <= 70
 
 
 @given(st.lists(st.integers(0, 20)))

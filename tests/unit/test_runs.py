@@ -13,7 +13,7 @@ import pytest
 from votesync_cli.errors import UsageError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.prune import PruneCandidate, age_of, choose, remove
+from votesync_cli.runs.prune import PruneCandidate, age_of, choose, remove_runs
 from votesync_cli.runs.results import Listed, run_listing, size_text
 from votesync_cli.runs.store import Run
 from votesync_cli.views.page import text as text_of
@@ -24,7 +24,7 @@ HOUR = timedelta(hours=1)
 
 def made(place: Path, at: datetime, **more: Any) -> Run:
     """A run that began then; an hour later it was over, unless something else is said."""
-    return store.write(replace(Run(store.make(place, at), "lab", "local", 3, 3, at, at + HOUR, at + HOUR), **more))
+    return store.write_run(replace(Run(store.make(place, at), "lab", "local", 3, 3, at, at + HOUR, at + HOUR), **more))
 
 
 def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path: Path) -> None:
@@ -93,8 +93,8 @@ def test_latest_is_a_relative_link_and_optional(tmp_path: Path) -> None:
     store.point_latest(tmp_path)
     assert (tmp_path / "latest").readlink() == Path(newest.name)
     moved = tmp_path.rename(tmp_path.with_name("moved"))
-    found = store.latest(moved)
-    assert found.path == moved / newest.name
+    latest = store.latest(moved)
+    assert latest.path == moved / newest.name
 
 
 def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp_path: Path) -> None:
@@ -133,9 +133,9 @@ def test_verify_and_chaos_keep_each_others_verdicts_and_store_no_paths(tmp_path:
         run, "verify", [{"rule": "order", "status": "PASS"}, {"verdict": "PASS", "file": "/home/me/output.txt"}], NOON
     )
     store.note_verdict(run, "chaos", [{"verdict": "FAIL", "seed": 3, "record": "/home/me/x"}], NOON + HOUR)
-    said = store.verdict_of(run.path)
-    assert (said["verdict"], said["by"], said["at"]) == ("FAIL", "chaos", "2026-11-24T13:00:00Z")
-    assert said["verify"][0]["rule"] == "order"
+    verdict = store.verdict_of(run.path)
+    assert (verdict["verdict"], verdict["by"], verdict["at"]) == ("FAIL", "chaos", "2026-11-24T13:00:00Z")
+    assert verdict["verify"][0]["rule"] == "order"
     assert "/home" not in (run.path / store.VERDICT).read_text()
 
 
@@ -165,9 +165,9 @@ def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path: 
 )
 def test_a_run_that_may_be_incomplete_ends_the_chain(tmp_path: Path, change: dict[str, Any]) -> None:
     earlier, last = chain(tmp_path)
-    store.write(replace(earlier[-1], **change))
+    store.write_run(replace(earlier[-1], **change))
     assert store.before(last) == []
-    store.write(replace(earlier[-1], missing=("output.txt (5 bytes): too large",)))
+    store.write_run(replace(earlier[-1], missing=("output.txt (5 bytes): too large",)))
     assert len(store.before(last)) == 3
 
 
@@ -189,15 +189,15 @@ def test_a_broken_chain_of_runs_ends(tmp_path: Path, name: str) -> None:
 
 def test_a_circular_chain_of_runs_ends(tmp_path: Path) -> None:
     earlier, last = chain(tmp_path)
-    store.write(replace(earlier[0], continues=earlier[2].name, begins_at=300))
+    store.write_run(replace(earlier[0], continues=earlier[2].name, begins_at=300))
     assert len(store.before(last)) == 3
 
 
 # --- pruning ---
 
 
-def names(chosen: tuple[PruneCandidate, ...]) -> list[str]:
-    return [choice.run.name for choice in chosen if choice.goes]
+def names(candidates: tuple[PruneCandidate, ...]) -> list[str]:
+    return [choice.run.name for choice in candidates if choice.goes]
 
 
 def test_prune_keeps_the_newest_runs_and_always_the_latest(tmp_path: Path) -> None:
@@ -222,14 +222,14 @@ def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path: Path) -> No
     strange = made(tmp_path, NOON)
     (strange.path / "my notes").write_text("do not lose this")
     made(tmp_path, NOON + HOUR)
-    chosen = choose(tmp_path, NOON, keep=0, older_than=None, even_latest=False)
-    reasons = [choice.why.split(":")[0].split(",")[0] for choice in chosen]
+    candidates = choose(tmp_path, NOON, keep=0, older_than=None, even_latest=False)
+    reasons = [choice.why.split(":")[0].split(",")[0] for choice in candidates]
     assert reasons == [
         "its cluster still exists",
         "it contains my notes",
         "it is the latest run (--even-latest removes it too)",
     ]
-    remove(chosen, tmp_path)
+    remove_runs(candidates, tmp_path)
     assert len(store.all_runs(tmp_path)) == 3
 
 
@@ -244,9 +244,9 @@ def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) 
     (place / "2026-01-01T00-00-00Z").mkdir()  # somebody's: it has no marker
     (place / "2026-01-02T00-00-00Z").symlink_to(precious)
     (place / f".removing-{old.name}").mkdir()
-    chosen = choose(place, NOON, keep=0, older_than=None, even_latest=False)
-    assert names(chosen) == [old.name]
-    remove(chosen, place)
+    candidates = choose(place, NOON, keep=0, older_than=None, even_latest=False)
+    assert names(candidates) == [old.name]
+    remove_runs(candidates, place)
     left = sorted(path.name for path in place.iterdir())
     assert left == ["2026-01-01T00-00-00Z", "2026-01-02T00-00-00Z", newest.name, "latest"]
     assert (precious / "deep" / "file").read_text() == "here"
@@ -255,9 +255,9 @@ def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) 
 def test_a_run_that_changed_since_it_was_selected_is_not_removed(tmp_path: Path) -> None:
     old = made(tmp_path, NOON)
     made(tmp_path, NOON + HOUR)
-    chosen = choose(tmp_path, NOON, keep=1, older_than=None, even_latest=False)
+    candidates = choose(tmp_path, NOON, keep=1, older_than=None, even_latest=False)
     (old.path / store.MARKER).write_text("mine now")
-    remove(chosen, tmp_path)
+    remove_runs(candidates, tmp_path)
     assert old.path.is_dir()
 
 
@@ -280,14 +280,14 @@ def test_an_invalid_age_is_rejected(text: str) -> None:
 def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path: Path) -> None:
     made(tmp_path, NOON, missing=("output.txt",), messages=1234)
     newest = made(tmp_path, NOON + HOUR)
-    told = run_listing(str(tmp_path), [Listed.of(run, newest) for run in store.all_runs(tmp_path)])
-    first = text_of(told.page).splitlines()[1]
+    listing = run_listing(str(tmp_path), [Listed.of(run, newest) for run in store.all_runs(tmp_path)])
+    first = text_of(listing.page).splitlines()[1]
     assert "kept*" in first
     assert "1,234" in first
-    assert "latest is" not in text_of(told.page), "the last one, as one expects"
+    assert "latest is" not in text_of(listing.page), "the last one, as one expects"
     other = run_listing(str(tmp_path), [Listed.of(run, store.all_runs(tmp_path)[0]) for run in store.all_runs(tmp_path)])
     assert f"latest is {store.all_runs(tmp_path)[0].name}." in text_of(other.page)
-    assert [(row["state"], row["latest"], row["verdict"]) for row in told.to_json()] == [
+    assert [(row["state"], row["latest"], row["verdict"]) for row in listing.to_json()] == [
         ("kept", False, None),
         ("kept", True, None),
     ]

@@ -17,7 +17,7 @@ from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, board, who_writes
 from votesync_cli.result import Answer
 from votesync_cli.views.page import text as text_of
-from votesync_cli.views.top import changes, lines, spoken
+from votesync_cli.views.top import board_changes, lines, spoken
 from votesync_cli.votes.events import Gathered, TurnView
 from votesync_cli.votes.rounds import RoundView, VoteView
 
@@ -169,9 +169,9 @@ def test_who_shows_that_no_node_is_writing() -> None:
 def test_who_shows_the_last_writer_if_no_node_is_writing() -> None:
     meter = Meter()
     meter.take([replace(a_round(7, EPOCH), turns=(TurnView(2, 1, 0, 10), TurnView(0, 1, 10, 20)))])
-    told = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
-    assert "Round 7 was the last, written by node 2 then node 0." in text_of(told.page)
-    (row,) = told.to_json()
+    answer = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
+    assert "Round 7 was the last, written by node 2 then node 0." in text_of(answer.page)
+    (row,) = answer.to_json()
     assert row["last_written"] == {"round": 7, "writers": [2, 0]}
 
 
@@ -204,8 +204,8 @@ def test_the_last_events_are_visible_on_80_by_24(nodes: int, height: int) -> Non
     meter = Meter()
     meter.take(read(maker))
     links = {str(peer): {"connected": True, "lag": 0} for peer in range(nodes)}
-    said = tuple(status(node, peers={p: link for p, link in links.items() if p != str(node)}) for node in range(nodes))
-    shown = picture(board("demo", said, meter, EPOCH + 2), 80, height)
+    statuses = tuple(status(node, peers={p: link for p, link in links.items() if p != str(node)}) for node in range(nodes))
+    shown = picture(board("demo", statuses, meter, EPOCH + 2), 80, height)
     assert len(shown) <= height
     assert any("leads term" in line for line in shown[-4:])
     assert any(line.startswith(" round  term") for line in shown)
@@ -217,10 +217,10 @@ def test_the_plain_output_matches_its_snapshot() -> None:
 
 def test_plain_prints_only_changes() -> None:
     before = a_board()
-    assert list(changes(before, before, UTC)) == []
+    assert list(board_changes(before, before, UTC)) == []
     healthy = tuple(replace(node, healthy=True, why="") for node in before.nodes)
-    assert [line.split(":")[0] for line in changes(before, replace(before, nodes=healthy), UTC)] == ["node 2"]
+    assert [line.split(":")[0] for line in board_changes(before, replace(before, nodes=healthy), UTC)] == ["node 2"]
     later = replace(before, happenings=(*before.happenings, happening("step_down", 1, 3, EPOCH + 3, reason="asked")))
-    assert list(changes(before, later, UTC)) == ["22:13:23 node 1 steps down: asked"]
-    assert list(changes(before, replace(before, leader=None), UTC)) == ["no node leads"]
-    assert list(changes(before, replace(before, faults=()), UTC)) == ["fault: none"]
+    assert list(board_changes(before, later, UTC)) == ["22:13:23 node 1 steps down: asked"]
+    assert list(board_changes(before, replace(before, leader=None), UTC)) == ["no node leads"]
+    assert list(board_changes(before, replace(before, faults=()), UTC)) == ["fault: none"]

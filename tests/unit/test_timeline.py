@@ -98,9 +98,9 @@ def test_a_killed_node_is_down_until_it_restarts() -> None:
 
 
 def test_a_manually_paused_node_has_a_band() -> None:
-    found = story().recording()
-    found.paused = [(found.events[0].t + 10_000, found.events[0].t + 30_000, 3), (0, 1, 2)]
-    (band,) = [band for band in draw_timeline(found).bands if band.kind == "paused"]
+    recording = story().recording()
+    recording.paused = [(recording.events[0].t + 10_000, recording.events[0].t + 30_000, 3), (0, 1, 2)]
+    (band,) = [band for band in draw_timeline(recording).bands if band.kind == "paused"]
     assert (band.lane, band.start, band.end) == (3, 10_000, 30_000)
 
 
@@ -225,17 +225,17 @@ def test_in_shiviz_each_host_counts_its_own_events_and_knows_what_its_messages_k
     out = "".join(shiviz(drawn()))
     pattern, delimiter, body = out.split("\n", 2)
     assert delimiter == ""
-    found = list(re.finditer(pattern.replace("?<", "?P<"), body))
-    assert len(found) == len(drawn().marks)
+    matches = list(re.finditer(pattern.replace("?<", "?P<"), body))
+    assert len(matches) == len(drawn().marks)
     clocks: dict[str, list[dict[str, int]]] = {}
-    for each in found:
+    for each in matches:
         clocks.setdefault(each["host"], []).append(json.loads(each["clock"]))
     for host, seen in clocks.items():
         assert [clock[host] for clock in seen] == list(range(1, len(seen) + 1))
         for one, next_one in pairwise(seen):
             assert all(next_one[other] >= many for other, many in one.items())
-    known = [json.loads(each["clock"]) for each in found if each["event"].startswith("decided")]
-    assert all(len(clock) >= 3 for clock in known)
+    decisions = [json.loads(each["clock"]) for each in matches if each["event"].startswith("decided")]
+    assert all(len(clock) >= 3 for clock in decisions)
 
 
 def test_in_shiviz_an_event_comes_after_everything_it_depends_on() -> None:

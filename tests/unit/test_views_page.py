@@ -12,7 +12,7 @@ from tests.unit import snapshot
 from tests.unit.result_maker import results
 from votesync_cli.result import Part, Quote, Table
 from votesync_cli.views.page import BAR, text, words
-from votesync_cli.votes.text import listed, spoken
+from votesync_cli.votes.text import list_text, spoken
 
 RESULTS = results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")
@@ -95,5 +95,5 @@ def test_symbols_become_speakable_words(written: str, read: str) -> None:
         ([0, 1, *range(3, 9)], "0, 1 and 3 to 8"),
     ],
 )
-def test_a_list_of_many_nodes_is_shortened(nodes: Iterable[int], told: str) -> None:
-    assert listed(nodes) == told
+def test_a_list_of_many_nodes_is_shortened(nodes: Iterable[int], phrase: str) -> None:
+    assert list_text(nodes) == phrase

@@ -21,7 +21,7 @@ from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, draw_t
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer, Result, Table
 from votesync_cli.runs.case import Case
-from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
+from votesync_cli.runs.following import NICE, VoteLogFollower, start_of_last_rounds
 from votesync_cli.votes.events import AboutRound, LogReader
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -71,7 +71,9 @@ class ClusterControls:
         """The cluster every `interval` seconds."""
         engine, project, interval = self.engine, self.project, self.interval
         stream = VoteStream(node.id for node in project.nodes)
-        logs = LogFollower(engine, project, sampler, max(time.time() - PAST, start_of_last_rounds(engine, project, BACKLOG)))
+        logs = VoteLogFollower(
+            engine, project, sampler, max(time.time() - PAST, start_of_last_rounds(engine, project, BACKLOG))
+        )
         while not is_over():
             began = time.monotonic()
             while (left := began + interval - time.monotonic()) > 0 and not is_over():

@@ -81,7 +81,7 @@ def keep(
                 "Start them with `votesync up`, or list the recorded runs with `votesync runs`.",
             )
         try:
-            run = recorder.keep(engine, project, budget=Budget.whole() if whole else None)
+            run = recorder.record_run(engine, project, budget=Budget.whole() if whole else None)
         except OSError as error:
             raise CommandFailed(
                 f"Cannot record the run: {error.strerror or error} ({error.filename}).", "Check the disk and its permissions."
@@ -113,7 +113,7 @@ def pack(
         say(f"Run {record.name} is in progress. Recording its current state.")
         with store.or_note("packing what was recorded earlier"):
             keep(common)
-        record = store.read(record.path) or record
+        record = store.read_run(record.path) or record
     done = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in done.left_out:
         say(f"note: {name} was skipped: its name is not valid on every system.")
@@ -136,7 +136,7 @@ def prune(
       votesync runs prune --keep 10
       votesync runs prune --older-than 2w --yes
     """
-    from votesync_cli.runs.prune import age_of, choose, remove
+    from votesync_cli.runs.prune import age_of, choose, remove_runs
 
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
@@ -145,7 +145,7 @@ def prune(
     total = len(store.all_runs(place))
     candidates = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
-        remove(candidates, place)
+        remove_runs(candidates, place)
     return pruned(candidates, total, done=yes)
 
 
@@ -157,7 +157,7 @@ def _named_run(place: Path, word: str) -> store.Run:
     directory = as_directory(Path(word))
     if directory is None:
         return store.find_run(word, place)
-    run = store.read(directory.resolve())
+    run = store.read_run(directory.resolve())
     if run is None:
         raise UsageError(f"{word} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
     return run

@@ -122,5 +122,5 @@ def _shown(picture: Timeline, common: Common) -> Timeline | int:
         return picture
     from votesync_cli.views.live import application, reading
 
-    application.run(lambda: reading.TimelineApp(picture), common)
+    application.run_app(lambda: reading.TimelineApp(picture), common)
     return 0

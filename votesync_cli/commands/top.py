@@ -41,7 +41,7 @@ def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0
         if common.interactive:
             from votesync_cli.views.live import application, cluster
 
-            application.run(lambda: cluster.TopApp(controls), common)
+            application.run_app(lambda: cluster.TopApp(controls), common)
         elif common.json:
             yield from controls.follow(Meter(), Sampler())
         else:

@@ -18,7 +18,7 @@ GIVEN_UP = 5.0  # seconds after which a round that is not complete is shown as i
 MOST_ROUNDS = 3000  # rows that a new viewer gets; above it, every second one of the older half goes
 MOST_EVENTS = 5000  # events between the rounds
 
-Lines = Callable[[int, int], Iterable[ShownMessage]]  # the messages between two offsets of the shared file
+MessagesBetween = Callable[[int, int], Iterable[ShownMessage]]  # the messages between two offsets of the shared file
 
 
 class News(NamedTuple):
@@ -32,7 +32,7 @@ class News(NamedTuple):
 class Chronicle:
     """The run so far. Times are in seconds of one clock of the reader; those of the rows are microseconds from `zero`."""
 
-    def __init__(self, lines: Lines, nodes: Sequence[int] = ()) -> None:
+    def __init__(self, lines: MessagesBetween, nodes: Sequence[int] = ()) -> None:
         self._nodes = nodes
         self.rows: deque[list[Any]] = deque()
         self.between: dict[str, Any] = {"moments": [], "marks": [], "bands": []}
@@ -100,7 +100,7 @@ class Chronicle:
         before, self.between = self.between, between(self.picture)
         return News([*grown, *rows], self.between if self.between != before else None, self.end)
 
-    def rows_of(self, events: Sequence[Event], number: int, lines: Lines) -> list[list[Any]]:
+    def rows_of(self, events: Sequence[Event], number: int, lines: MessagesBetween) -> list[list[Any]]:
         """The row of one round, made of these events alone; none if they do not show it written. Changes nothing."""
         recording = from_events(events, self._base, self._nodes)
         trace = recording.traces.get(number)
@@ -138,6 +138,6 @@ class Chronicle:
             self.rows = deque(row for place, row in enumerate(self.rows) if place >= older or place % 2)
 
 
-def _entries(trace: RoundTrace, lines: Lines) -> list[ShownMessage]:
+def _entries(trace: RoundTrace, lines: MessagesBetween) -> list[ShownMessage]:
     ballot = trace.winner.ballot if trace.winner is not None else None
     return list(lines(ballot.offset, ballot.end)) if ballot is not None and ballot.count else []

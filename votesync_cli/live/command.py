@@ -15,7 +15,7 @@ from votesync_cli.engines.context import compose_file
 LIMIT = 120.0  # seconds
 
 
-def run(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
+def run_verb(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
     """Run `votesync WORDS` for the same project. It is ended after two minutes."""
     own = ["--file", str(compose_file(common)), *(["-p", common.project] if common.project else [])]
     own += ["--engine", common.engine] if common.engine else []

@@ -69,7 +69,7 @@ def _is_ours(step: DemoStep) -> bool:
 def _done(common: Common, step: DemoStep) -> str:
     """Run a step; returns the end of what it printed."""
     words = shlex.split(step.command)
-    done = command.run(common, words[1:]) if _is_ours(step) else command.run_program(common, words)
+    done = command.run_verb(common, words[1:]) if _is_ours(step) else command.run_program(common, words)
     return (done.stdout + done.stderr).strip()[-MOST_OUTPUT:]
 
 

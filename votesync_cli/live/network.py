@@ -60,7 +60,7 @@ def invitation(guests: str | None, port: int) -> dict[str, Any]:
     return {"guests": url, "code": [len(rows), path]}
 
 
-def serve(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None] | None) -> None:
+def serve_page(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None] | None) -> None:
     """Serve until Ctrl-C. `on_exit` ends the streams, which would keep the server waiting."""
 
     class Server(uvicorn.Server):

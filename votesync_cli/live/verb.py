@@ -25,7 +25,7 @@ from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import compose_file, open_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
-from votesync_cli.insight.timeline.diagram import Lane, Timeline
+from votesync_cli.insight.timeline.diagram import DiagramLane, Timeline
 from votesync_cli.insight.timeline.page import run_data
 from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command, orders
@@ -80,7 +80,7 @@ def live(
             app, on_exit = after.enter_context(_running(common, guard, network.invitation(guests, number)))
             own += f"#key={guard.key}"
         _announce(common, own, f"http://{guests}:{number}/" if guests else "", opened=open_)
-        network.serve(app, bound, on_exit)
+        network.serve_page(app, bound, on_exit)
     return 0
 
 
@@ -142,7 +142,9 @@ def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[
     Raises: CommandFailed.
     """
     since = time.time()
-    done = command.run(common, ["send", "--json", "--timeout", "15", *(["--session", session] if session else []), "--", text])
+    done = command.run_verb(
+        common, ["send", "--json", "--timeout", "15", *(["--session", session] if session else []), "--", text]
+    )
     answers = list(json_objects(done.stdout.splitlines()))
     if answers and answers[0].get("ok"):
         number, offset = answers[0].get("round"), answers[0].get("offset")
@@ -152,7 +154,7 @@ def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[
 
 
 def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
-    chronicle, lanes = hub.chronicle, [Lane("node", str(node.id)) for node in project.nodes]
+    chronicle, lanes = hub.chronicle, [DiagramLane("node", str(node.id)) for node in project.nodes]
     empty = Timeline(lanes, len(lanes), began=chronicle.picture.began or time.time())
     data = run_data(empty, project.name) | {
         "path": str(from_here(project.output)),

@@ -24,7 +24,7 @@ from votesync_cli.live.chronicle import Chronicle, News
 from votesync_cli.live.text import SharedText
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.following import NICE, LogFollower, start_of_last_rounds
+from votesync_cli.runs.following import NICE, VoteLogFollower, start_of_last_rounds
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
 from votesync_cli.votes.sampling import Sampler, between_rounds, mentions_round
@@ -55,7 +55,7 @@ class VoteWatcher(threading.Thread):
         for node in self._project.nodes if since else ():
             with contextlib.suppress(VotesyncError):  # a node on a host that is off
                 self._read_past(node.name, reader, since)
-        logs = LogFollower(self._engine, self._project, sampler, since)
+        logs = VoteLogFollower(self._engine, self._project, sampler, since)
         while not self.is_over.is_set():
             with contextlib.suppress(VotesyncError):  # the engine may be back for the next attempt
                 for line in logs.lines(STEP):
@@ -112,7 +112,7 @@ class FileChecker(threading.Thread):
             if state == checked or not (state[0] or checked[0]):
                 continue
             began, checked = _effort(), state
-            done = command.run(self._common, ["verify", "--json"], nice=2 * NICE)
+            done = command.run_verb(self._common, ["verify", "--json"], nice=2 * NICE)
             if rows := list(json_objects(done.stdout.splitlines())):
                 self._tell(rows)
             self.is_over.wait(max(LEAST, AGAIN * (_effort() - began)))

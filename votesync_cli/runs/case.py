@@ -112,7 +112,7 @@ class Case:
         shared = directory / "shared_data" if (directory / "shared_data").is_dir() else directory
         votes = directory / store.VOTES if (directory / store.VOTES).is_dir() else directory
         case = cls.named(directory.resolve().name, shared / OUTPUT, overrides)
-        case.directory, case.run, case.history_sizes = directory, store.read(directory), None
+        case.directory, case.run, case.history_sizes = directory, store.read_run(directory), None
         if not overrides.votes:
             case.logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
             case.earlier = store.before(case.run) if case.run else ()

@@ -59,7 +59,7 @@ class LogThread(threading.Thread):
                 yield item
 
 
-class LogFollower:
+class VoteLogFollower:
     """The logs from `since` (Unix seconds) on. They end when all nodes are down, and go on when one is started."""
 
     def __init__(self, engine: Engine, project: ComposeProject, sampler: Sampler, since: float) -> None:

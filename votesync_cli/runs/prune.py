@@ -68,7 +68,7 @@ def _is_ours(name: str) -> bool:
     return name in store.OURS or name.startswith((store.DRAFT, f".{store.MARKER}.", f".{store.VERDICT}."))
 
 
-def remove(candidates: Sequence[PruneCandidate], directory: Path) -> None:
+def remove_runs(candidates: Sequence[PruneCandidate], directory: Path) -> None:
     """Remove the chosen runs that do not stay. Each is renamed first, so that no run is ever half removed.
 
     Raises: EnvironmentFault.
@@ -81,7 +81,7 @@ def remove(candidates: Sequence[PruneCandidate], directory: Path) -> None:
         if not choice.goes:
             continue
         try:
-            if path.is_symlink() or store.read(path) is None or path.parent != directory:
+            if path.is_symlink() or store.read_run(path) is None or path.parent != directory:
                 continue  # it has changed since it was chosen
             grave = path.with_name(_GRAVE + path.name)
             path.rename(grave)

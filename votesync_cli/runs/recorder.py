@@ -47,7 +47,7 @@ class Beginning(NamedTuple):
     ended: store.Run | None = None
 
 
-def opened(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun: Beginning) -> store.Run:
+def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun: Beginning) -> store.Run:
     """Open a run: its directory with the compose file and the options of `up`.
 
     Raises: VotesyncError, OSError.
@@ -56,8 +56,8 @@ def opened(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun
     before = store.project_runs(project)
     for old in before:
         if old.ended is None:
-            store.write(replace(old, ended=begun.at))  # its cluster disappeared without `down`
-    run = store.write(
+            store.write_run(replace(old, ended=begun.at))  # its cluster disappeared without `down`
+    run = store.write_run(
         store.Run(
             path=store.make(directory, begun.at),
             project=project.name,
@@ -135,7 +135,7 @@ def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any]
         if begun.ended is not None or (is_done and (begun.made or store.current(project) is None)):
             with store.or_note("this run is not recorded"):
                 if is_done or any(service.role == "node" for service in engine.observe(project)):
-                    opened(project, engine.name, asked, begun)
+                    open_run(project, engine.name, asked, begun)
 
 
 # --- adding to a run ---
@@ -145,7 +145,7 @@ def note_chaos(project: ComposeProject, record: Path) -> None:
     """Add a record of chaos to the open run."""
     if run := store.current(project):
         with store.or_note("the faults are not recorded"):
-            store.write(replace(run, chaos=(*run.chaos, record.name)))
+            store.write_run(replace(run, chaos=(*run.chaos, record.name)))
 
 
 def note_deed(project: ComposeProject, verb: str, what: str) -> None:
@@ -163,7 +163,7 @@ def note_deed(project: ComposeProject, verb: str, what: str) -> None:
 def finish(engine: Engine, project: ComposeProject) -> store.Run | None:
     """Gather all evidence right before the services are removed, and end the run; None if that fails."""
     with store.or_note("the run is not recorded"):
-        return keep(engine, project, end=True)
+        return record_run(engine, project, end=True)
     return None
 
 
@@ -172,17 +172,17 @@ def drop(project: ComposeProject, engine: str) -> None:
     run = store.current(project)
     if run is not None and run.engine == engine:
         with store.or_note("the run is still marked as open"):
-            store.write(replace(run, ended=store.now(), dropped=True))
+            store.write_run(replace(run, ended=store.now(), dropped=True))
 
 
-def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: Budget | None = None) -> store.Run:
+def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, budget: Budget | None = None) -> store.Run:
     """Gather all evidence into the open run, or a new one if none is open; `end` ends the run.
 
     Raises: VotesyncError, OSError.
     """
-    run = store.current(project) or opened(project, engine.name, {}, Beginning(store.now()))
+    run = store.current(project) or open_run(project, engine.name, {}, Beginning(store.now()))
     with project_files.locked(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
-        run = store.read(run.path) or run  # another program may have changed it
+        run = store.read_run(run.path) or run  # another program may have changed it
         for left in run.path.glob(f"{store.DRAFT}*"):
             shutil.rmtree(left)  # from an interrupted gathering
         stage = run.path / f"{store.DRAFT}{os.getpid()}"
@@ -196,7 +196,7 @@ def keep(engine: Engine, project: ComposeProject, *, end: bool = False, budget: 
         finally:
             shutil.rmtree(stage, ignore_errors=True)
         now = store.now()
-        return store.write(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
+        return store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
 
 
 def _keep_longer_logs(path: Path, stage: Path) -> None:
@@ -209,7 +209,7 @@ def _keep_longer_logs(path: Path, stage: Path) -> None:
 
 
 def _put_in_place(run: store.Run, stage: Path) -> None:
-    store.write(replace(run, gathering=True))
+    store.write_run(replace(run, gathering=True))
     for piece in store.GATHERED:
         old, new = run.path / piece, stage / piece
         if old.is_dir():

@@ -150,7 +150,7 @@ def read_json(path: Path) -> dict[str, Any]:
         return {}
 
 
-def read(path: Path) -> Run | None:
+def read_run(path: Path) -> Run | None:
     """The run in this directory; None if it has no valid `run.json`."""
     data = read_json(path / MARKER)
     if data.get("votesync") != "run" or data.get("format") != _FORMAT or (path / MARKER).is_symlink():
@@ -174,7 +174,7 @@ def check_readable(path: Path) -> None:
         check_format(f"Run {path.name}", data.get("format"), _FORMAT)
 
 
-def write(run: Run) -> Run:
+def write_run(run: Run) -> Run:
     """Write `run.json`.
 
     Raises: EnvironmentFault.
@@ -185,7 +185,7 @@ def write(run: Run) -> Run:
 
 def all_runs(runs: Path) -> list[Run]:
     """All runs in a directory that this version can read, oldest first; links are not followed."""
-    records = (read(runs / name) for name in _names(runs))
+    records = (read_run(runs / name) for name in _names(runs))
     return [run for run in records if run is not None]
 
 
@@ -239,7 +239,7 @@ def latest(runs: Path) -> Run | None:
     """The run that `latest` points to, or else the newest."""
     with contextlib.suppress(OSError):
         target = Path(os.readlink(runs / LATEST))
-        run = read(runs / target.name) if is_name(target.name) else None
+        run = read_run(runs / target.name) if is_name(target.name) else None
         if run is not None:
             return run
     return next(iter(reversed(all_runs(runs))), None)
@@ -275,7 +275,7 @@ def before(run: Run) -> list[Run]:
     """
     chain = [run]
     while is_name(chain[0].continues):
-        earlier = read(run.path.parent / chain[0].continues)
+        earlier = read_run(run.path.parent / chain[0].continues)
         if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
             break
         chain.insert(0, earlier)

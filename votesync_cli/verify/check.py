@@ -11,7 +11,7 @@ from typing import BinaryIO
 from votesync_cli.verify.findings import Earlier, Judged, place_of
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.reader import BlockBatch, End, Malformed, read
+from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import judge_copies
 from votesync_cli.verify.rules_file import Framing, RoundOrder, SessionOrder
 from votesync_cli.verify.rules_history import HistoryJudge
@@ -55,7 +55,7 @@ def check(
     votes = VotesJudge(evidence.votes) if evidence.votes else None
     feeds = [*(judge.feed for judge in (framing, order, sessions, histories, votes) if judge), *observers]
     with path.open("rb", buffering=0) as file:
-        end = _pass(read(file, size, progress), feeds, framing)
+        end = _pass(read_blocks(file, size, progress), feeds, framing)
         results = [framing.finish(), order.finish(), sessions.finish()]
         results.append(framing.judge_end(end, is_growing=path.stat().st_size > end.size))
         results += histories.finish() if histories else ()
@@ -80,8 +80,8 @@ def check(
 
 
 def _pass(
-    pieces: Iterable[BlockBatch | Malformed | End], feeds: Sequence[Callable[[BlockBatch], None]], framing: Framing
-) -> End:
+    pieces: Iterable[BlockBatch | Malformed | FileEnd], feeds: Sequence[Callable[[BlockBatch], None]], framing: Framing
+) -> FileEnd:
     for piece in pieces:
         if isinstance(piece, BlockBatch):
             for feed in feeds:
@@ -107,14 +107,14 @@ def _look_again(file: BinaryIO, wanted: Earlier) -> list[Place]:
     """The last matching block above `wanted.line`, if there is one."""
     last_match = None
     file.seek(0)
-    for run in (piece for piece in read(file) if isinstance(piece, BlockBatch)):
-        if len(run) and run.line_of(0) >= wanted.line:
+    for batch in (piece for piece in read_blocks(file) if isinstance(piece, BlockBatch)):
+        if len(batch) and batch.line_of(0) >= wanted.line:
             break
-        for place, session in enumerate(run.sessions):
+        for place, session in enumerate(batch.sessions):
             if (
                 session == wanted.session
-                and run.line_of(place) < wanted.line
-                and wanted.fits(run.times[place], run.texts[place])
+                and batch.line_of(place) < wanted.line
+                and wanted.fits(batch.times[place], batch.texts[place])
             ):
-                last_match = run, place
+                last_match = batch, place
     return [place_of(*last_match)] if last_match else []

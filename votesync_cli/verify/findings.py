@@ -48,9 +48,9 @@ class Judged(NamedTuple):
     needs: str = ""
 
 
-def place_of(run: BlockBatch, place: int) -> Place:
+def place_of(batch: BlockBatch, place: int) -> Place:
     """The position of block `place` in the file."""
-    return Place(run.line_of(place), f"Container {text_of(run.nodes[place])} \nMensagem: {text_of(run.body_of(place))}")
+    return Place(batch.line_of(place), f"Container {text_of(batch.nodes[place])} \nMensagem: {text_of(batch.body_of(place))}")
 
 
 def line_at(file: BinaryIO, offset: int, source: str = "") -> Place:

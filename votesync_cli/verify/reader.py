@@ -1,4 +1,4 @@
-"""Reads `output.txt` in chunks and yields runs of blocks, framing faults, and one `End`.
+"""Reads `output.txt` in chunks and yields batches of blocks, framing faults, and one `FileEnd`.
 
 Memory use does not grow with the file or its lines: a line longer than any node writes is skipped, not kept.
 A chunk that consists of native blocks and separators is split by one regular expression. If the text
@@ -62,7 +62,7 @@ class BlockBatch:
 
     @cached_property
     def starts(self) -> list[int]:
-        """The indexes of the blocks that follow a separator; `len(run)` if a separator ends the run."""
+        """The indexes of the blocks that follow a separator; `len(batch)` if a separator ends the batch."""
         return list(compress(range(len(self.gaps)), self.gaps))
 
     def line_of(self, place: int) -> int:
@@ -78,7 +78,7 @@ class BlockBatch:
         return b"client %b time: %b - message: %b" % (self.sessions[place], self.times[place], self.texts[place])
 
     def round_ends(self) -> list[tuple[int, int]]:
-        """(line of the separator, offset after it) of each round that ends in this run."""
+        """(line of the separator, offset after it) of each round that ends in this batch."""
         if not self.plain:
             return self.ends
         places, at, starts = [], 0, self.starts
@@ -89,7 +89,7 @@ class BlockBatch:
 
     @property
     def last_line(self) -> int:
-        """The number of the last line of the run."""
+        """The number of the last line of the batch."""
         return self.line + 2 * len(self) + len(self.starts) - 1
 
 
@@ -104,7 +104,7 @@ class Malformed:
 
 
 @dataclass(frozen=True, slots=True)
-class End:
+class FileEnd:
     """How the file ends. `open_line`: the first line of an unfinished round, or 0; `torn`: an incomplete last line."""
 
     size: int
@@ -114,9 +114,9 @@ class End:
     torn_line: int = 0
 
 
-def read(
+def read_blocks(
     stream: BinaryIO, upto: int | None = None, progress: Callable[[int], None] | None = None
-) -> Iterator[BlockBatch | Malformed | End]:
+) -> Iterator[BlockBatch | Malformed | FileEnd]:
     """Read a file, or its first `upto` bytes; `progress` gets the number of bytes read after each chunk.
 
     Raises: OSError.
@@ -166,26 +166,26 @@ class _Scanner:
         self.offset = 0
         self.round_line = 0  # the first line of the open round, 0 where none is open
         self._header: tuple[int, bytes, bytes] | None = None  # line, node, whole line
-        self._run = BlockBatch(0, 0, [], [], [], [], [], plain=False)
+        self._batch = BlockBatch(0, 0, [], [], [], [], [], plain=False)
 
     def take(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
-        run = None if self._header is not None else self._fast(chunk)
-        if run is None:
+        batch = None if self._header is not None else self._fast(chunk)
+        if batch is None:
             yield from self._careful(chunk)
             return
-        last = run.gaps[-1]
-        if len(run) and not last:
-            place = run.starts[-1] if run.starts else 0
-            self.round_line = run.line_of(place) if run.starts or not self.round_line else self.round_line
+        last = batch.gaps[-1]
+        if len(batch) and not last:
+            place = batch.starts[-1] if batch.starts else 0
+            self.round_line = batch.line_of(place) if batch.starts or not self.round_line else self.round_line
         elif last:
             self.round_line = 0
-        self.line = run.last_line + 1
+        self.line = batch.last_line + 1
         self.offset += len(chunk)
-        yield run
+        yield batch
 
     def _fast(self, chunk: bytes) -> BlockBatch | None:
-        """The whole chunk as one run if it is provably well framed; else None."""
+        """The whole chunk as one batch if it is provably well framed; else None."""
         parts = _FAST.split(chunk)
         gaps, nodes, texts = parts[0::5], parts[1::5], parts[4::5]
         if not nodes or not _GAPS.issuperset(gaps) or not _NODES.issuperset(nodes) or (gaps[0] and not self.round_line):
@@ -220,11 +220,11 @@ class _Scanner:
         yield from self._flush()
 
     def _flush(self) -> Iterator[BlockBatch]:
-        run = self._run
-        if run.nodes or run.ends:
-            run.gaps.extend([b""] * (len(run.nodes) + 1 - len(run.gaps)))
-            self._run = BlockBatch(0, 0, [], [], [], [], [], plain=False)
-            yield run
+        batch = self._batch
+        if batch.nodes or batch.ends:
+            batch.gaps.extend([b""] * (len(batch.nodes) + 1 - len(batch.gaps)))
+            self._batch = BlockBatch(0, 0, [], [], [], [], [], plain=False)
+            yield batch
 
     def _take_line(self, line: bytes) -> Iterator[Malformed]:
         if line.endswith(b"\r"):
@@ -256,10 +256,10 @@ class _Scanner:
             yield Malformed(self.line, line[:200], "not a block and not a separator")
 
     def _close(self, end: int) -> None:
-        run = self._run
-        run.gaps.extend([b""] * (len(run.nodes) - len(run.gaps)))
-        run.gaps.append(SEPARATOR)
-        run.ends.append((self.line, end))
+        batch = self._batch
+        batch.gaps.extend([b""] * (len(batch.nodes) - len(batch.gaps)))
+        batch.gaps.append(SEPARATOR)
+        batch.ends.append((self.line, end))
         self.round_line = 0
 
     def _take_block(self, body: bytes) -> Iterator[Malformed]:
@@ -271,14 +271,14 @@ class _Scanner:
             yield Malformed(line + 1, _BODY + body[:200], fault)
         self.round_line = self.round_line or line
         session, time, text = _columns(body)
-        run = self._run
-        run.gaps.extend([b""] * (len(run.nodes) + 1 - len(run.gaps)))
-        run.nodes.append(node)
-        run.sessions.append(session)
-        run.times.append(time)
-        run.texts.append(text)
-        run.bodies.append(body)
-        run.lines.append(line)
+        batch = self._batch
+        batch.gaps.extend([b""] * (len(batch.nodes) + 1 - len(batch.gaps)))
+        batch.nodes.append(node)
+        batch.sessions.append(session)
+        batch.times.append(time)
+        batch.texts.append(text)
+        batch.bodies.append(body)
+        batch.lines.append(line)
 
     def overlong(self, start: bytes) -> Iterator[BlockBatch | Malformed]:
         """Handle a line longer than any node writes; only its start was kept."""
@@ -294,7 +294,7 @@ class _Scanner:
         self.line += 1
         self.offset += size
 
-    def finish(self, rest: bytes, size: int) -> Iterator[BlockBatch | Malformed | End]:
+    def finish(self, rest: bytes, size: int) -> Iterator[BlockBatch | Malformed | FileEnd]:
         """Process the last bytes, which may lack their newline."""
         whole = rest.rfind(b"\n") + 1
         if whole:
@@ -310,7 +310,7 @@ class _Scanner:
         torn_line = self.line
         if self._header is not None:
             torn, torn_line = self._header[2] + b"\n" + torn, self._header[0]
-        yield End(size, lines, self.round_line, torn or None, torn_line)
+        yield FileEnd(size, lines, self.round_line, torn or None, torn_line)
 
     def _may_go_on(self, torn: bytes) -> bool:
         """Whether a last line without newline is the beginning of a valid one."""

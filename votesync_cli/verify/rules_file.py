@@ -16,7 +16,7 @@ from typing import Any
 from node_runtime.protocol.blocks import TYPED
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Earlier, Findings, Judged, place_of, text_of
-from votesync_cli.verify.reader import BlockBatch, End, Malformed
+from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Place
 
 
@@ -30,13 +30,13 @@ class Framing:
         self.unread = 0
         self._last: BlockBatch | None = None
 
-    def feed(self, run: BlockBatch) -> None:
+    def feed(self, batch: BlockBatch) -> None:
         """Count, and keep the last block."""
-        self._last = run or self._last
-        self.blocks += len(run)
-        self.rounds += len(run.starts)
-        if not run.plain:
-            self.unread += run.times.count(b"")
+        self._last = batch or self._last
+        self.blocks += len(batch)
+        self.rounds += len(batch.starts)
+        if not batch.plain:
+            self.unread += batch.times.count(b"")
 
     def fault(self, fault: Malformed) -> None:
         """Count bytes that belong to no block."""
@@ -49,7 +49,7 @@ class Framing:
             detail += f"; {plural(self.unread, 'body') if self.unread == 1 else f'{self.unread:,} bodies'} of a free form"
         return Judged("framing", detail, self.findings)
 
-    def judge_end(self, end: End, *, is_growing: bool) -> Judged:
+    def judge_end(self, end: FileEnd, *, is_growing: bool) -> Judged:
         """FAIL for an unfinished round or line, unless the file is growing."""
         findings = Findings()
         if is_growing and (end.torn is not None or end.open_line):
@@ -83,37 +83,37 @@ class RoundOrder:
         self._compared = 0
         self._skipped = 0
 
-    def feed(self, run: BlockBatch) -> None:
-        """Compare neighbours; the last block of a run is compared with the first of the next."""
-        if not run.plain:
-            self._feed_carefully(run)
+    def feed(self, batch: BlockBatch) -> None:
+        """Compare neighbours; the last block of a batch is compared with the first of the next."""
+        if not batch.plain:
+            self._feed_carefully(batch)
             return
-        if not run.gaps[0] and self._last is not None:
-            self._compare(self._last, (run, 0))
-        self._compared += len(run)
-        times: list[Any] = run.times
-        if not run.width:
+        if not batch.gaps[0] and self._last is not None:
+            self._compare(self._last, (batch, 0))
+        self._compared += len(batch)
+        times: list[Any] = batch.times
+        if not batch.width:
             times = list(map(int, times))
         rising = bytes(map(lt, times, islice(times, 1, None)))
         at = rising.find(0)
         while at >= 0:
-            if not run.gaps[at + 1]:
-                self._compare((run, at), (run, at + 1))
+            if not batch.gaps[at + 1]:
+                self._compare((batch, at), (batch, at + 1))
             at = rising.find(0, at + 1)
-        self._last = None if run.gaps[-1] else (run, len(run) - 1)
+        self._last = None if batch.gaps[-1] else (batch, len(batch) - 1)
 
-    def _feed_carefully(self, run: BlockBatch) -> None:
-        for place in range(len(run)):
-            if run.gaps[place]:
+    def _feed_carefully(self, batch: BlockBatch) -> None:
+        for place in range(len(batch)):
+            if batch.gaps[place]:
                 self._last = None
-            if not run.times[place]:
+            if not batch.times[place]:
                 self._skipped += 1
                 continue
             self._compared += 1
             if self._last is not None:
-                self._compare(self._last, (run, place))
-            self._last = (run, place)
-        if run.gaps[-1]:
+                self._compare(self._last, (batch, place))
+            self._last = (batch, place)
+        if batch.gaps[-1]:
             self._last = None
 
     def _compare(self, one: tuple[BlockBatch, int], other: tuple[BlockBatch, int]) -> None:
@@ -136,11 +136,11 @@ class RoundOrder:
         return Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings)
 
 
-def _key(run: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]:
+def _key(batch: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]:
     """(exact time, whole time, node, session)."""
-    time = run.times[place]
+    time = batch.times[place]
     exact = Decimal(time.decode()) if b"." in time else int(time)
-    return exact, int(exact), int(run.nodes[place]), run.sessions[place]
+    return exact, int(exact), int(batch.nodes[place]), batch.sessions[place]
 
 
 def _number(text: bytes) -> int | None:
@@ -174,30 +174,30 @@ class SessionOrder:
         """How many sessions there are."""
         return len(self._next) + len(self._free) + self._strangers
 
-    def feed(self, run: BlockBatch) -> None:
+    def feed(self, batch: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""
         expected = self._next
-        present = set(run.sessions)
+        present = set(batch.sessions)
         self._free.update(session for session in present if session.startswith(_TYPED))
-        if not run.numeric or not run.plain or not self._free.isdisjoint(present):
-            self._feed_carefully(run)
+        if not batch.numeric or not batch.plain or not self._free.isdisjoint(present):
+            self._feed_carefully(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
         try:
             for session in present - counters.keys():
-                counters[session] = count(int(run.texts[run.sessions.index(session)]))
-            fits = all(map(eq, map(int, run.texts), map(next, map(counters.__getitem__, run.sessions))))
+                counters[session] = count(int(batch.texts[batch.sessions.index(session)]))
+            fits = all(map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions))))
         except ValueError:  # an empty text, or one of more digits than `int` takes
             fits = False
         if not fits:
-            self._feed_carefully(run)
+            self._feed_carefully(batch)
             return
         for session, counter in counters.items():
             expected[session] = next(counter)
 
-    def _feed_carefully(self, run: BlockBatch) -> None:
+    def _feed_carefully(self, batch: BlockBatch) -> None:
         expected, free = self._next, self._free
-        for place, (session, text) in enumerate(zip(run.sessions, run.texts, strict=True)):
+        for place, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
             if session in free or not session:
                 continue
             number = _number(text)
@@ -208,15 +208,15 @@ class SessionOrder:
                 continue
             due = expected.get(session, number)
             if number != due:
-                self._break(run, place, due, number)
+                self._break(batch, place, due, number)
             expected[session] = number + 1
 
-    def _break(self, run: BlockBatch, place: int, due: int, number: int) -> None:
-        session = run.sessions[place]
+    def _break(self, batch: BlockBatch, place: int, due: int, number: int) -> None:
+        session = batch.sessions[place]
         if session in self._broken:
             self._broken[session].count += 1
             return
-        here = place_of(run, place)
+        here = place_of(batch, place)
         why = f"{due} is missing" if number > due else f"{number} is repeated or out of order"
         what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
         self._broken[session].add(what, here, earlier=Earlier(session, here.line))

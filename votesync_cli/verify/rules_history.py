@@ -1,7 +1,7 @@
 """The rules that need the clients' histories: `no-loss`, `no-duplicate`, `no-invention`, `real-time`.
 
 A session's messages stand in the file in the order of their numbers, so the next block of a session is expected to be
-its next message. A run in which all blocks are as expected is checked at once; otherwise each block is looked up.
+its next message. A batch in which all blocks are as expected is checked at once; otherwise each block is looked up.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ class _Latest(NamedTuple):
     """Of all blocks so far, the one that was sent last."""
 
     invoked: int
-    run: BlockBatch
+    batch: BlockBatch
     place: int
 
 
 class _Session:
     """How far the file has come in one session's history.
 
-    `instead` is the first block that stands in the place of another message: (index of the message, run, place in it).
+    `instead` is the first block that stands in the place of another message: (index of the message, batch, place in it).
     """
 
     __slots__ = ("expected", "history", "instead", "seen")
@@ -60,16 +60,16 @@ class HistoryJudge:
         self._matched = 0
         self._strange: Counter[bytes] = Counter()
 
-    def feed(self, run: BlockBatch) -> None:
+    def feed(self, batch: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
-        if not (run.plain and self._is_one_clock and self._feed_fast(run)):
-            for place in range(len(run)):
-                self._match(run, place)
+        if not (batch.plain and self._is_one_clock and self._feed_fast(batch)):
+            for place in range(len(batch)):
+                self._match(batch, place)
 
     # --- in bulk ---
 
-    def _feed_fast(self, run: BlockBatch) -> bool:
-        counts = Counter(run.sessions)
+    def _feed_fast(self, batch: BlockBatch) -> bool:
+        counts = Counter(batch.sessions)
         rows, nodes = {}, {}
         for name, count in counts.items():
             session = self._sessions.get(name)
@@ -80,18 +80,18 @@ class HistoryJudge:
             columns = (history.times[start:end], history.invoked[start:end], history.acked[start:end])
             rows[name] = zip(history.texts(start, end), *columns, strict=True)
             nodes[name] = history.nodes[start]
-        if any(nodes[name] != int(node) for name, node in set(zip(run.sessions, run.nodes, strict=True))):
+        if any(nodes[name] != int(node) for name, node in set(zip(batch.sessions, batch.nodes, strict=True))):
             return False
-        texts, times, invoked, acked = zip(*map(next, map(rows.__getitem__, run.sessions)), strict=True)
-        if list(texts) != run.texts or list(times) != list(map(int, run.times)) or _has_leading_zero(run.times):
+        texts, times, invoked, acked = zip(*map(next, map(rows.__getitem__, batch.sessions)), strict=True)
+        if list(texts) != batch.texts or list(times) != list(map(int, batch.times)) or _has_leading_zero(batch.times):
             return False
         latest = self._latest.get(self._clock)
         newest = list(accumulate(invoked, max, initial=latest.invoked if latest else 0))
         if not all(map(le, newest, acked)):
             return False
         if latest is None or newest[-1] > latest.invoked:
-            self._latest[self._clock] = _Latest(newest[-1], run, invoked.index(newest[-1]))
-        self._matched += len(run)
+            self._latest[self._clock] = _Latest(newest[-1], batch, invoked.index(newest[-1]))
+        self._matched += len(batch)
         for name, count in counts.items():
             session = self._sessions[name]
             session.seen[session.expected : session.expected + count] = b"\1" * count
@@ -111,42 +111,44 @@ class HistoryJudge:
 
     # --- block by block ---
 
-    def _match(self, run: BlockBatch, place: int) -> None:
-        name = run.sessions[place]
+    def _match(self, batch: BlockBatch, place: int) -> None:
+        name = batch.sessions[place]
         session = self._sessions.get(name)
         if session is None:
             self._strange[name] += 1
             return
-        index = self._index(session, run, place)
+        index = self._index(session, batch, place)
         if index is None:
-            self._unknown(session, run, place)
+            self._unknown(session, batch, place)
             return
         history = session.history
         session.expected = index + 1
         if session.seen[index]:
-            here, seq = place_of(run, place), history.first + index
+            here, seq = place_of(batch, place), history.first + index
             what = f"message {seq} of session {text_of(name)} in line {here.line} is a duplicate of an earlier one"
-            self._double.add(what, here, earlier=Earlier(name, here.line, run.times[place], run.texts[place]))
+            self._double.add(what, here, earlier=Earlier(name, here.line, batch.times[place], batch.texts[place]))
             return
         session.seen[index] = 1
         self._matched += 1
         if index in history.versions:
-            self._match_version(session, index, run, place)
+            self._match_version(session, index, batch, place)
             return
         if index in history.failed:
-            here = place_of(run, place)
+            here = place_of(batch, place)
             self._invented.add(f"line {here.line} contains a message that was rejected for good", here)
-        elif int(run.nodes[place]) not in history.nodes_of(index):
-            here = place_of(run, place)
+        elif int(batch.nodes[place]) not in history.nodes_of(index):
+            here = place_of(batch, place)
             nodes = names([str(node) for node in sorted(history.nodes_of(index))])
-            what = f"line {here.line} names node {int(run.nodes[place])}, but its client sent the message only to node {nodes}"
+            what = (
+                f"line {here.line} names node {int(batch.nodes[place])}, but its client sent the message only to node {nodes}"
+            )
             self._invented.add(what, here, *self._sent_place(session, index))
-        self._watch_time(history, index, run, place)
+        self._watch_time(history, index, batch, place)
 
-    def _match_version(self, session: _Session, index: int, run: BlockBatch, place: int) -> None:
+    def _match_version(self, session: _Session, index: int, batch: BlockBatch, place: int) -> None:
         """Different messages were sent under the block's number: it has to be the one that was acknowledged."""
-        history, here = session.history, place_of(run, place)
-        held = SentMessage(int(run.times[place]), run.texts[place])
+        history, here = session.history, place_of(batch, place)
+        held = SentMessage(int(batch.times[place]), batch.texts[place])
         acked = [version for version in history.versions[index] if version.acked and not version.failed]
         lost = next((version.sent for version in acked if version.sent != held), None)
         if lost is not None:
@@ -154,10 +156,10 @@ class HistoryJudge:
         elif any(version.sent == held and version.failed for version in history.versions[index]):
             self._invented.add(f"line {here.line} holds a message that its client was told can never be taken", here)
 
-    def _index(self, session: _Session, run: BlockBatch, place: int) -> int | None:
+    def _index(self, session: _Session, batch: BlockBatch, place: int) -> int | None:
         """The index of the session's message that matches a block: the expected one, else any other with its time and text."""
         history, expected = session.history, session.expected
-        time, text = run.times[place], run.texts[place]
+        time, text = batch.times[place], batch.texts[place]
         if not time.isdigit() or (time[:1] == b"0" and len(time) > 1):
             return None
         sent_at = int(time)
@@ -166,7 +168,7 @@ class HistoryJudge:
         matches = history.find(sent_at, text)
         return next((index for index in matches if not session.seen[index]), matches[0] if matches else None)
 
-    def _unknown(self, session: _Session, run: BlockBatch, place: int) -> None:
+    def _unknown(self, session: _Session, batch: BlockBatch, place: int) -> None:
         """Handle a block of a known session that matches none of its messages: older or newer than the history, or invented."""
         history = session.history
         older = history.first > 1 and session.expected == 0
@@ -175,8 +177,8 @@ class HistoryJudge:
             self._strange[history.name] += 1
             return
         if session.instead is None:
-            session.instead = session.expected, run, place
-        here = place_of(run, place)
+            session.instead = session.expected, batch, place
+        here = place_of(batch, place)
         what = f"no client sent the message in line {here.line}"
         if session.expected < len(history):
             what += f"; the next message of session {text_of(history.name)} is number {history.first + session.expected}"
@@ -188,12 +190,12 @@ class HistoryJudge:
         history = session.history
         return self._histories.lines_about(history.name, history.first + index, history.sent(index))[:1]
 
-    def _watch_time(self, history: SessionHistory, index: int, run: BlockBatch, place: int) -> None:
+    def _watch_time(self, history: SessionHistory, index: int, batch: BlockBatch, place: int) -> None:
         """Promise 5, checked in file order: no message may have been acknowledged before one above it was sent."""
         boot = history.boot_of(index)
         latest = self._latest.get(boot)
         if latest is not None and history.acked[index] < latest.invoked:
-            below, above = place_of(run, place), place_of(latest.run, latest.place)
+            below, above = place_of(batch, place), place_of(latest.batch, latest.place)
             early = latest.invoked - history.acked[index]
             self._late.add(
                 f"line {below.line} was acknowledged {early:,} µs before line {above.line} was sent, but comes after it",
@@ -201,7 +203,7 @@ class HistoryJudge:
                 below,
             )
         if latest is None or history.invoked[index] > latest.invoked:
-            self._latest[boot] = _Latest(history.invoked[index], run, place)
+            self._latest[boot] = _Latest(history.invoked[index], batch, place)
 
     # --- the results ---
 
@@ -248,9 +250,9 @@ class HistoryJudge:
         history = session.history
         sent = next((version.sent for version in history.versions.get(index, ()) if version.acked), history.sent(index))
         if session.instead is not None and session.instead[0] == index:
-            _, run, place = session.instead
-            time, text = run.times[place], run.texts[place]
-            self._lose(history, index, sent, place_of(run, place), SentMessage(int(time) if time.isdigit() else -1, text))
+            _, batch, place = session.instead
+            time, text = batch.times[place], batch.texts[place]
+            self._lose(history, index, sent, place_of(batch, place), SentMessage(int(time) if time.isdigit() else -1, text))
         else:
             self._lose(history, index, sent)
 

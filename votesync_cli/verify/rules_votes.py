@@ -38,9 +38,9 @@ class VotesJudge:
         self._counts: set[int] = set()  # how many members voted on rounds of the file
         self._unproven = array("Q")  # lines
 
-    def feed(self, run: BlockBatch) -> None:
+    def feed(self, batch: BlockBatch) -> None:
         """Check each round that ends here."""
-        for line, end in run.round_ends():
+        for line, end in batch.round_ends():
             self._lines.append(self._line)
             self._starts.append(self._offset)
             if fault := self._judge(self._line, self._offset, end):

@@ -59,7 +59,7 @@ class Voters(NamedTuple):
         return self.size // 2 + 1
 
 
-class Stretch(NamedTuple):
+class WrittenTurns(NamedTuple):
     """Neighbouring turns, from `turn` on, that one node wrote at once under one grant: bytes [start, end)."""
 
     node: int
@@ -129,7 +129,7 @@ class VoteBook:
         self._begins: dict[int, float] = {}  # by node, see `begins_after`
         self._proposals_begin: float | None = None  # the offset before which ballots may be missing
         self.position = 0  # bytes of the file that leaders reported as written
-        self._written_by = array("q")  # `Stretch`es, one behind the other
+        self._written_by = array("q")  # `WrittenTurns`es, one behind the other
         self.misdeeds: list[tuple[str, Sequence[Event]]] = []  # violations that a single log shows, with their lines
         self.events = 0
 
@@ -358,10 +358,10 @@ class VoteBook:
 
     # --- queries ---
 
-    def stretches(self) -> Iterator[Stretch]:
+    def stretches(self) -> Iterator[WrittenTurns]:
         """What was written, node by node in the order of its log."""
-        columns = [iter(self._written_by)] * len(Stretch._fields)
-        return map(Stretch._make, zip(*columns, strict=True))
+        columns = [iter(self._written_by)] * len(WrittenTurns._fields)
+        return map(WrittenTurns._make, zip(*columns, strict=True))
 
     def about(self, index: int) -> Iterator[Mapping[str, Any]]:
         """What the logs say about one round, as short events."""

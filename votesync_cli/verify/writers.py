@@ -22,7 +22,7 @@ import json
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged
 from votesync_cli.verify.verdict import Place
-from votesync_cli.verify.vote_evidence import Granted, Stretch, VoteBook
+from votesync_cli.verify.vote_evidence import Granted, VoteBook, WrittenTurns
 
 _LOG = "vote log"
 
@@ -63,7 +63,7 @@ def judge_writers(book: VoteBook, size: int) -> Judged:
     return Judged("one-writer", detail, findings, needs)
 
 
-def _grant_of(book: VoteBook, stretch: Stretch) -> tuple[int, Granted] | None:
+def _grant_of(book: VoteBook, stretch: WrittenTurns) -> tuple[int, Granted] | None:
     """The latest attempt, up to the line's own, that granted this turn."""
     for attempt in range(stretch.attempt, -1, -1):
         grant = book.granted.get((stretch.term, stretch.round, attempt))
@@ -72,7 +72,7 @@ def _grant_of(book: VoteBook, stretch: Stretch) -> tuple[int, Granted] | None:
     return None
 
 
-def _fault(stretch: Stretch, grant: Granted) -> str:
+def _fault(stretch: WrittenTurns, grant: Granted) -> str:
     """What is wrong with turns that one node wrote at once; the grant lists only the first of its turns."""
     first = (stretch.turn - grant.turn) * 3
     if first >= len(grant.turns):
@@ -92,6 +92,6 @@ def _fault(stretch: Stretch, grant: Granted) -> str:
     return ""
 
 
-def _add(findings: Findings, fault: str, stretch: Stretch) -> None:
+def _add(findings: Findings, fault: str, stretch: WrittenTurns) -> None:
     name = f"turn {stretch.turn} of round {stretch.round} (term {stretch.term}, attempt {stretch.attempt})"
     findings.add(f"{name} {fault}", Place(0, json.dumps({"event": "turn", **stretch._asdict()}), _LOG))

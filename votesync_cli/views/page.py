@@ -29,7 +29,7 @@ STYLE_OF = {
 }
 
 
-def show(result: Any, look: Common, stream: TextIO | None = None) -> None:
+def show_result(result: Any, look: Common, stream: TextIO | None = None) -> None:
     """Print a result in the requested form. A diagram names the module of `views` that draws it.
 
     Raises: BrokenPipeError where nobody reads any more.

@@ -12,19 +12,19 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, Lane, Mark, Timeline
+from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, DiagramLane, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.views.page import folded
 from votesync_cli.views.terminal import WHOLE, painted
 from votesync_cli.votes.events import Election, Grant, Vote
-from votesync_cli.votes.text import duration, listed
+from votesync_cli.votes.text import duration, list_text
 from votesync_cli.votes.text import spoken as in_words
 
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_written  ★_leads  ✗_trouble  ╎_fault"
 LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn
 LEFT = 18  # columns of the time and the round
 LEAST_TEXT, WIDEST, NARROWEST = 40, 8, 2
-TOLD_BY_OTHERS = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "peer_up"})
+IMPLIED = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "peer_up"})
 TROUBLE = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 
@@ -36,7 +36,7 @@ class DiagramRow(NamedTuple):
     violated: bool = False
 
 
-class Item(NamedTuple):
+class DiagramItem(NamedTuple):
     """Something that happens on a lane (-1: on all of them), the other lanes that have to do with it, and the sign at each end.
 
     Without a sign, the others have arrows' heads. `order` sorts what happens at the same time.
@@ -71,7 +71,7 @@ def spoken(picture: Timeline) -> Iterator[str]:
 # --- what there is to say ---
 
 
-def items(picture: Timeline) -> list[Item]:
+def items(picture: Timeline) -> list[DiagramItem]:
     """All items in the order of time."""
     arrows: dict[tuple[str, int | None], list[Arrow]] = defaultdict(list)
     for arrow in picture.arrows:
@@ -81,14 +81,16 @@ def items(picture: Timeline) -> list[Item]:
     entries += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start))) for bar in picture.bars]
     for band in picture.bands:
         if band.kind == "paused":
-            entries.append(Item(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
-    entries += [Item(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations]
+            entries.append(DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
+    entries += [
+        DiagramItem(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations
+    ]
     return sorted(entries, key=lambda item: (item.t, item.order))
 
 
-def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], picture: Timeline) -> Item | None:
-    def item_of(order: int, sign: str, others: Sequence[int] = (), other_sign: str = "", text: str = mark.text) -> Item:
-        return Item(mark.t, order, mark.lane, sign, text, mark.round, others, other_sign)
+def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], picture: Timeline) -> DiagramItem | None:
+    def item_of(order: int, sign: str, others: Sequence[int] = (), other_sign: str = "", text: str = mark.text) -> DiagramItem:
+        return DiagramItem(mark.t, order, mark.lane, sign, text, mark.round, others, other_sign)
 
     def senders(kind: str) -> list[int]:
         return [arrow.lane for arrow in arrows[kind, mark.round] if arrow.to == mark.lane]
@@ -102,7 +104,7 @@ def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], pict
             return item_of(3, "◆", senders("vote"), "●")
         case "written":
             late = senders("late")
-            return item_of(6, "▪", late, "○", mark.text + (f"; late votes of {listed(late)}" if late else ""))
+            return item_of(6, "▪", late, "○", mark.text + (f"; late votes of {list_text(late)}" if late else ""))
         case "vote" if isinstance(mark.event, Vote) and not mark.event.ok:
             return item_of(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
         case "grant" if isinstance(mark.event, Grant) and mark.event.reason:
@@ -116,16 +118,16 @@ def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], pict
             return item_of(7, "•", [a.lane for a in arrows["ack", mark.round] if a.to == mark.lane and a.t == mark.t], "•")
         case "turn" if mark.stale:
             return item_of(5, "•")
-        case kind if kind in TOLD_BY_OTHERS or (isinstance(mark.event, Election) and mark.event.pre):
+        case kind if kind in IMPLIED or (isinstance(mark.event, Election) and mark.event.pre):
             return None
         case kind:
             who = "" if mark.lane >= picture.nodes or kind == "timeout" else f"{picture.lanes[mark.lane]} "
             return item_of(4, "✗" if kind in TROUBLE else "•", text=who + mark.text)
 
 
-def _of_bar(bar: Bar, giver: int | None) -> Item:
+def _of_bar(bar: Bar, giver: int | None) -> DiagramItem:
     text = f"holds {turns_text(bar.turn, bar.upto)} for {'' if bar.sure else 'about '}{duration(bar.end - bar.start)}"
-    return Item(bar.start, 5, bar.lane, "█", text, bar.round, () if giver is None else (giver,), "•")
+    return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, () if giver is None else (giver,), "•")
 
 
 # --- drawing ---
@@ -159,7 +161,7 @@ class Drawing:
             for text in more:
                 yield DiagramRow(f"{'':{LEFT}}{''.join(self._bare(item.t, state))} {text}"[: self._width])
 
-    def _name(self, lane: Lane) -> str:
+    def _name(self, lane: DiagramLane) -> str:
         if self._cell > len(str(lane)):
             return str(lane)
         return lane.kind[0] + lane.name if self._cell > 2 or len(lane.name) > 1 else lane.name
@@ -170,7 +172,7 @@ class Drawing:
         row[self._cell // 2 :: self._cell] = [LANES[state.at(lane, t)] for lane in range(len(self._picture.lanes))]
         return row
 
-    def _lanes(self, item: Item, state: Lanes) -> str:
+    def _lanes(self, item: DiagramItem, state: Lanes) -> str:
         """The columns, with a line that joins the lanes that have to do with one another."""
         row, cell, half = self._bare(item.t, state), self._cell, self._cell // 2
         ends = [lane for lane in item.others if lane != item.lane]

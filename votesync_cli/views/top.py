@@ -31,7 +31,7 @@ def lines(board: Board, paper: Console, height: int = HEIGHT, zone: tzinfo | Non
     table = RoundTable([node.node for node in board.nodes], min(paper.width, WIDEST), zone)
     rows = [table.row(view)[0][0] for view in reversed(board.rounds)]
     rounds = ["", *table.header(), *(painted(paper, row) for row in rows)] if rows else []
-    happened = ["", *page.lines(events(board, zone), paper)]
+    happened = ["", *page.lines(event_lines(board, zone), paper)]
     room = max(6, height - len(above))
     rounds = rounds[: max(room // 2, room - len(happened))]
     return [*above, *rounds, *happened[: room - len(rounds)]]
@@ -39,23 +39,23 @@ def lines(board: Board, paper: Console, height: int = HEIGHT, zone: tzinfo | Non
 
 def spoken(board: Board, zone: tzinfo | None = None) -> Iterator[str]:
     """The same in words, without the rounds."""
-    return page.words([*_summary(board), *events(board, zone)])
+    return page.words([*_summary(board), *event_lines(board, zone)])
 
 
-def changes(before: Board, board: Board, zone: tzinfo | None = None) -> Iterator[str]:
+def board_changes(before: Board, board: Board, zone: tzinfo | None = None) -> Iterator[str]:
     """What has happened since the picture before, in words."""
-    previous = {*_lasting(before), *page.words(events(before, zone))}
-    return (line for line in (*page.words(events(board, zone)), *_lasting(board)) if line not in previous)
+    previous = {*_lasting(before), *page.words(event_lines(before, zone))}
+    return (line for line in (*page.words(event_lines(board, zone)), *_lasting(board)) if line not in previous)
 
 
 def _summary(board: Board) -> list[Part]:
     columns = ("node", "role", "term", "vote", "missed", "queue", "lag", "no link")
     rows = (cells(board, node) for node in board.nodes)
     table = Table(columns, tuple(tuple(row[column] for column in columns) for row in rows), NUMBERS)
-    return [*headline(board), "", table, *troubles(board)]
+    return [*board_headline(board), "", table, *troubles(board)]
 
 
-def headline(board: Board) -> list[str]:
+def board_headline(board: Board) -> list[str]:
     """Who leads, what it achieves, how long votes take, who may write: a line each."""
     p50, p99, most = map(duration, board.quorum[1:] if board.quorum else (0, 0, 0))
     waited = f"p50 {p50}, p99 {p99}, at most {most} {sparkline(board.history[-30:])}"
@@ -74,7 +74,7 @@ def troubles(board: Board) -> list[str]:
     return [*sick, *(f"fault: {fault}" for fault in faults_text(board.faults))]
 
 
-def events(board: Board, zone: tzinfo | None) -> list[str]:
+def event_lines(board: Board, zone: tzinfo | None) -> list[str]:
     """What has happened, the newest first."""
     return [f"{clock(one.happening.ts, zone)[:8]} {sentence(one)}" for one in reversed(fold(board.happenings))]
 
@@ -133,6 +133,6 @@ def watch(boards: Iterable[Board], look: Common) -> None:
     """Say what there is, then what has changed, for as long as there are boards."""
     paper, before = console(sys.stdout, color=look.color, plain=look.plain), None
     for board in boards:
-        sentences = spoken(board) if before is None else changes(before, board)
+        sentences = spoken(board) if before is None else board_changes(before, board)
         print_lines(paper, (part for line in sentences for part in page.folded(line, paper.width)))
         before = board

@@ -31,7 +31,7 @@ def count(number: int | None) -> str:
     return "-" if number is None else f"{number:,}"
 
 
-def listed(nodes: Iterable[int]) -> str:
+def list_text(nodes: Iterable[int]) -> str:
     """`0, 1 and 2`; many nodes are abbreviated to ranges such as `3 to 8`."""
     ids = list(nodes)
     names = [str(node) for node in ids]
@@ -43,7 +43,7 @@ def listed(nodes: Iterable[int]) -> str:
 
 def nodes_text(nodes: Sequence[int]) -> str:
     """`node 1`, or `nodes 0, 1 and 3`."""
-    return f"node{'s' if len(nodes) > 1 else ''} {listed(nodes)}"
+    return f"node{'s' if len(nodes) > 1 else ''} {list_text(nodes)}"
 
 
 def round_numbers() -> Iterator[int]:

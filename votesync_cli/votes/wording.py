@@ -17,7 +17,7 @@ from votesync_cli.result import plural
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
 from votesync_cli.votes.faults import merge_cuts
-from votesync_cli.votes.text import duration, listed, nodes_text
+from votesync_cli.votes.text import duration, list_text, nodes_text
 
 MOST_WRITERS = 12  # named in a phrase
 
@@ -70,7 +70,7 @@ def phrase(event: Event, *, many: bool = False) -> str:
             return f"{plural(event.count, 'older event')} of it were removed from the vote log, which had become too long"
         case events.Members():
             behind = f"; {nodes_text(event.learners)} will vote after catching up" if event.learners else ""
-            return f"proposes a new list of members: {listed(event.voters)}{behind}"
+            return f"proposes a new list of members: {list_text(event.voters)}{behind}"
         case events.Handover(ok=True):
             return f"hands leadership over to node {event.to}"
         case events.Handover():
@@ -149,7 +149,7 @@ def _granted(grant: events.Grant) -> str:
     others = " and the following ones" if len(grant.turns) > 1 else ""
     ways = ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
     stands = sorted({turn.owner for turn in grant.turns if turn.owner in grant.absent and turn.owner != grant.node})
-    place = f", in place of {listed(stands)}" if stands else ""
+    place = f", in place of {list_text(stands)}" if stands else ""
     order = " then ".join(ways[:8]) + (" …" if len(ways) > 8 else "")
     return f"node {grant.node} granted turn {grant.turn}{others}{anew} to {order}{place}"
 
@@ -222,7 +222,7 @@ def _sentence(folded: Folded, item: Happening) -> str:
         case events.PeerUp():
             return f"{who} {'are' if many else 'is'} {phrase(item)}"
         case events.Leader():
-            of = f" with the votes of {listed(item.votes)}" if item.votes else ""
+            of = f" with the votes of {list_text(item.votes)}" if item.votes else ""
             after = f" after {duration(item.took_us)}" if item.took_us is not None else ""
             return f"{who} leads term {item.term}{of}{after}"
         case events.Timeout():

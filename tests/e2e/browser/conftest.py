@@ -23,14 +23,14 @@ def browser() -> Iterator[Browser]:
     if program is None:
         pytest.skip("there is no chromium on this machine (Debian: apt install chromium)")
     with sync_playwright() as player:
-        found = player.chromium.launch(executable_path=program)
-        yield found
-        found.close()
+        chromium = player.chromium.launch(executable_path=program)
+        yield chromium
+        chromium.close()
 
 
-def is_error(said: ConsoleMessage) -> bool:
+def is_error(message: ConsoleMessage) -> bool:
     """A refused order is no error of the page."""
-    return said.type == "error" and not said.text.startswith("Failed to load resource")
+    return message.type == "error" and not message.text.startswith("Failed to load resource")
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def open_page(browser: Browser) -> Iterator[Open]:
         page = context.new_page()
         page.set_default_timeout(60_000)  # on a busy machine
         page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on("console", lambda said: errors.append(said.text) if is_error(said) else None)
+        page.on("console", lambda message: errors.append(message.text) if is_error(message) else None)
         page.goto(url)
         return page
 

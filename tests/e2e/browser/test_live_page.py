@@ -22,9 +22,9 @@ PATIENCE = 90_000  # milliseconds, on a busy machine
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(3, directory=tmp_path_factory.mktemp("live") / "class") as found:
-        found.send("The first line")
-        yield found
+    with Cluster(3, directory=tmp_path_factory.mktemp("live") / "class") as running:
+        running.send("The first line")
+        yield running
 
 
 @pytest.fixture(scope="module")
@@ -47,9 +47,9 @@ def server(cluster: Cluster) -> Iterator[dict[str, str]]:
 
 @pytest.fixture
 def page(open_page: Open, server: dict[str, str]) -> Page:
-    found = open_page(server["url"])
-    expect(found.locator("#orders")).to_be_visible(timeout=PATIENCE)
-    return found
+    presenter = open_page(server["url"])
+    expect(presenter.locator("#orders")).to_be_visible(timeout=PATIENCE)
+    return presenter
 
 
 def test_a_message_is_followed_from_the_page_into_the_file(page: Page, cluster: Cluster) -> None:

@@ -33,17 +33,17 @@ def go_to(page: Page, index: int, share: float = 0.0) -> None:
 
 def test_a_round_is_told_from_its_ballot_to_the_file(open_page: Open, made: Path) -> None:
     page = open_page(made.as_uri())
-    told = []
+    sentences = []
     for step in range(40):
         go_to(page, 2, step / 40)
-        if not told or told[-1] != shown(page):
-            told.append(shown(page))
-    assert told[0] == "Three messages have come in. Node 0 collects them for round 2."
-    assert told[1] == "Node 0 proposes round 2 with three messages, and asks everybody for a vote."
-    assert "Three of five have it on disk: round 2 is decided." in told
-    writers = told[-4:-1]
+        if not sentences or sentences[-1] != shown(page):
+            sentences.append(shown(page))
+    assert sentences[0] == "Three messages have come in. Node 0 collects them for round 2."
+    assert sentences[1] == "Node 0 proposes round 2 with three messages, and asks everybody for a vote."
+    assert "Three of five have it on disk: round 2 is decided." in sentences
+    writers = sentences[-4:-1]
     assert writers == ["Only node 1 may write now.", "Only node 0 may write now.", "Only node 3 may write now."]
-    assert told[-1] == "Round 2 is in the file, for good."
+    assert sentences[-1] == "Round 2 is in the file, for good."
 
 
 def test_the_file_grows_as_each_writer_has_written(open_page: Open, made: Path) -> None:
@@ -87,10 +87,10 @@ def test_a_click_on_a_line_explains_it(open_page: Open, made: Path) -> None:
     page = open_page(made.as_uri())
     go_to(page, 3, 0.99)
     page.locator("#entries button").last.click()
-    told = page.locator("#detail").inner_text()
-    assert "It is in round 3, line " in told
-    assert "node 0 decided by" in told
-    assert "node 2 votes no: session" in told
+    detail = page.locator("#detail").inner_text()
+    assert "It is in round 3, line " in detail
+    assert "node 0 decided by" in detail
+    assert "node 2 votes no: session" in detail
 
 
 def test_a_broken_rule_is_red_and_leads_to_its_round(open_page: Open, made: Path) -> None:

@@ -153,7 +153,7 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path: 
     put(kept, file_of(ROUNDS[:-1]))
     at = datetime(2026, 11, 24, tzinfo=UTC)
     sizes = {path.name: 0 for path in other.iterdir()}
-    store.write(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))
+    store.write_run(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))
     run(tmp_path, "--run", str(kept))
     out = run(tmp_path, "--run", str(kept), "--history", str(other), code=1).stdout
     assert "violates no-loss" in out

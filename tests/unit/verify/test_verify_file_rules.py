@@ -22,8 +22,8 @@ Mensagem: client 1 time: 638613 - message: 3
 
 
 def test_the_sample_of_the_readme_passes(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, SEED)
-    assert [found[rule].status for rule in ("framing", "order", "session-order", "complete")] == [Status.PASS] * 4
+    rules = verdicts(tmp_path, SEED)
+    assert [rules[rule].status for rule in ("framing", "order", "session-order", "complete")] == [Status.PASS] * 4
 
 
 def test_older_bodies_and_decimal_times_pass(tmp_path: Path) -> None:
@@ -60,9 +60,9 @@ def test_order_accepts_equal_times(tmp_path: Path, rows: list[Row]) -> None:
 
 
 def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, closed((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
-    assert found["order"].detail == "3 blocks to be sorted by time, node id and session within their rounds"
-    assert found["session-order"].detail == "2 sessions should ascend by one"
+    rules = verdicts(tmp_path, closed((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
+    assert rules["order"].detail == "3 blocks to be sorted by time, node id and session within their rounds"
+    assert rules["session-order"].detail == "2 sessions should ascend by one"
     nothing = verdicts(tmp_path, b"nonsense\n")
     assert [nothing[rule].detail for rule in ("order", "session-order", "complete")] == ["", "", ""]
 
@@ -102,36 +102,36 @@ def test_session_order_finds_the_previous_block_in_an_earlier_chunk(tmp_path: Pa
 
 
 def test_session_order_ignores_non_numeric_texts(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, closed((0, "a", 5, "hello"), (1, "b", 6, "1")) + closed((0, "a", 5, "7"), (1, "b", 6, "2")))
-    assert found["session-order"].status is Status.PASS
-    assert "1 session with non-numeric texts" in found["session-order"].detail
+    rules = verdicts(tmp_path, closed((0, "a", 5, "hello"), (1, "b", 6, "1")) + closed((0, "a", 5, "7"), (1, "b", 6, "2")))
+    assert rules["session-order"].status is Status.PASS
+    assert "1 session with non-numeric texts" in rules["session-order"].detail
     alone = verdicts(tmp_path, closed((0, "a", 5, "hello"), (0, "a", 5, "")))
     assert alone["session-order"].status is Status.NOT_CHECKED
 
 
 def test_session_order_ignores_numbers_typed_by_people(tmp_path: Path) -> None:
     rounds = closed((0, "send-1f", 5, "7"), (1, "b", 6, "1")), closed((0, "send-1f", 5, "3"), (1, "b", 6, "2"))
-    found = verdicts(tmp_path, b"".join(rounds))
-    assert found["session-order"].status is Status.PASS
-    assert found["session-order"].detail.startswith("1 session ")
+    rules = verdicts(tmp_path, b"".join(rounds))
+    assert rules["session-order"].status is Status.PASS
+    assert rules["session-order"].detail.startswith("1 session ")
 
 
 def test_session_order_treats_a_long_number_as_text(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, closed((0, "a", 5, "1"), (0, "a", 6, "2" * 6000)))
-    assert found["session-order"].status is Status.NOT_CHECKED
+    rules = verdicts(tmp_path, closed((0, "a", 5, "1"), (0, "a", 6, "2" * 6000)))
+    assert rules["session-order"].status is Status.NOT_CHECKED
 
 
 @pytest.mark.parametrize("cut", [1, 20, 57, 58, 60, 90, 120])
 def test_complete_fails_for_a_truncated_file(tmp_path: Path, cut: int) -> None:
-    found = verdicts(tmp_path, file_of(good_rounds(3))[:-cut])
-    assert failed(found) == {"complete"}
+    rules = verdicts(tmp_path, file_of(good_rounds(3))[:-cut])
+    assert failed(rules) == {"complete"}
 
 
 def test_garbage_fails_framing_and_leaves_the_other_rules_unchecked(tmp_path: Path) -> None:
-    found = report(tmp_path, bytes(range(256)) * 1000)
-    assert found.exit_code == 1
-    assert {v.rule for v in found.verdicts if v.status is Status.PASS} == set()
-    assert found.verdicts[0].status is Status.FAIL
+    result = report(tmp_path, bytes(range(256)) * 1000)
+    assert result.exit_code == 1
+    assert {v.rule for v in result.verdicts if v.status is Status.PASS} == set()
+    assert result.verdicts[0].status is Status.FAIL
 
 
 def test_the_text_shows_line_numbers_and_blocks(tmp_path: Path) -> None:

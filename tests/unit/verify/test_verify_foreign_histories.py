@@ -41,8 +41,8 @@ def put(path: Path, *lines: dict[str, Any]) -> Path:
     return path
 
 
-def passed(found: dict[str, Verdict]) -> bool:
-    return [found[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+def passed(rules: dict[str, Verdict]) -> bool:
+    return [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_several_sessions_in_a_file(tmp_path: Path) -> None:
@@ -62,8 +62,8 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path: Path, or
     rounds = [[row for row in rows if row[1] == "till:1"] for rows in ROUNDS]
     rounds[4] = [(2, *rounds[4][0][1:])]  # through the node of the second try
     assert passed(verdicts(tmp_path, file_of(rounds), [first, second]))
-    found = verdicts(tmp_path, file_of(rounds[:4] + rounds[5:]), [first, second])
-    assert "message 5 of session till:1" in found["no-loss"].counterexample.what
+    rules = verdicts(tmp_path, file_of(rounds[:4] + rounds[5:]), [first, second])
+    assert "message 5 of session till:1" in rules["no-loss"].counterexample.what
 
 
 def test_the_last_line_needs_no_newline(tmp_path: Path) -> None:
@@ -83,9 +83,9 @@ def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path: 
 
 def test_without_done_what_was_sent_last_may_be_missing(tmp_path: Path) -> None:
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
-    found = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
-    assert not failed(found)
-    assert found["no-invention"].status is Status.NOT_CHECKED
+    rules = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
+    assert not failed(rules)
+    assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
 def test_clocks_without_a_name_are_compared_with_no_other(tmp_path: Path) -> None:
@@ -116,11 +116,11 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(
     tmp_path: Path, held: str, lost: str, together: bool
 ) -> None:
     data = closed((0, "a", 51, "x")) + closed((0, "a", 52, held))
-    found = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
-    assert failed(found) == {"no-loss"}
+    rules = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
+    assert failed(rules) == {"no-loss"}
     what = f'message 2 of session a, "{lost}", was acknowledged, but line 4 of the file has "{held}" under its number'
-    assert found["no-loss"].counterexample.what == what
-    shown = found["no-loss"].counterexample
+    assert rules["no-loss"].counterexample.what == what
+    shown = rules["no-loss"].counterexample
     invoke, ok, block = shown.places
     assert json.loads(invoke.text)["text"] == lost
     assert json.loads(ok.text)["event"] == "ok"
@@ -129,10 +129,10 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(
 
 def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path: Path) -> None:
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done"))
-    found = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
-    assert failed(found) == {"no-loss", "no-invention"}
+    rules = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
+    assert failed(rules) == {"no-loss", "no-invention"}
     shown = '"x" of time 51, was acknowledged, but line 1 of the file has "x" of time 53 under its number'
-    assert found["no-loss"].counterexample.what == f"message 1 of session a, {shown}"
+    assert rules["no-loss"].counterexample.what == f"message 1 of session a, {shown}"
 
 
 @pytest.mark.parametrize("refused", ["bad_text", "conflict"])
@@ -140,8 +140,8 @@ def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path: Path, 
     lines = [begins("a"), sent("a", 1, "x\ty"), answer("a", 1, "fail", code=refused), sent("a", 1, "x y"), answer("a", 1)]
     path = put(tmp_path / "h.jsonl", *lines)
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x y")), [path]))
-    found = verdicts(tmp_path, closed((0, "a", 51, "x\ty")), [path])
-    assert "no-loss" in failed(found)
+    rules = verdicts(tmp_path, closed((0, "a", 51, "x\ty")), [path])
+    assert "no-loss" in failed(rules)
 
 
 def test_a_conflict_leaves_the_message_that_had_the_number(tmp_path: Path) -> None:

@@ -28,29 +28,29 @@ BLOCK = blocks((1, "1", 1029, "20"))
 
 
 def test_a_good_run_passes(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, file_of(ROUNDS), write_histories(tmp_path, ROUNDS))
-    assert [found[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+    rules = verdicts(tmp_path, file_of(ROUNDS), write_histories(tmp_path, ROUNDS))
+    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_without_histories_the_rules_name_the_missing_evidence(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, file_of(ROUNDS))
-    assert {found[rule].status for rule in HISTORY_RULES} == {Status.NOT_CHECKED}
-    assert "--history" in found["no-loss"].needs
+    rules = verdicts(tmp_path, file_of(ROUNDS))
+    assert {rules[rule].status for rule in HISTORY_RULES} == {Status.NOT_CHECKED}
+    assert "--history" in rules["no-loss"].needs
 
 
 def test_non_numeric_texts_pass(tmp_path: Path) -> None:
     rounds: list[list[Row]] = [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]
-    found = verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds))
-    assert [found[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+    rules = verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds))
+    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path: Path) -> None:
     """Any program may send to a node, and what it sends may be temperatures."""
     strange = closed((1, "probe", 900_000, "17"), (1, "probe", 900_001, "19"), (1, "probe", 900_002, "17"))
     data = file_of(ROUNDS) + strange
-    found = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
-    assert found["session-order"].status is Status.PASS
-    assert found["session-order"].detail == "3 sessions ascend by one; 1 session without a history"
+    rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
+    assert rules["session-order"].status is Status.PASS
+    assert rules["session-order"].detail == "3 sessions ascend by one; 1 session without a history"
     assert verdicts(tmp_path, data)["session-order"].status is Status.FAIL, "a file alone does not tell who counts"
 
 
@@ -74,13 +74,13 @@ def with_block(new: bytes) -> bytes:
     ],
 )
 def test_each_damage_is_caught(tmp_path: Path, damaged: bytes, rules: set[str]) -> None:
-    found = verdicts(tmp_path, with_block(damaged), write_histories(tmp_path, ROUNDS))
-    assert failed(found) == rules
+    by_rule = verdicts(tmp_path, with_block(damaged), write_histories(tmp_path, ROUNDS))
+    assert failed(by_rule) == rules
     for rule in rules:
-        shown = found[rule].counterexample
+        shown = by_rule[rule].counterexample
         assert shown.places
     for rule in rules & set(HISTORY_RULES):
-        assert found[rule].violations == 1
+        assert by_rule[rule].violations == 1
 
 
 def test_a_distant_duplicate_shows_both_lines(tmp_path: Path) -> None:
@@ -114,8 +114,8 @@ def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path
     lines = history_lines(ROUNDS, "1")
     last = [line for line in lines if line["event"] == "ok"][-1]
     lines[lines.index(last)] = {"event": "fail", "session": "1", "seq": last["seq"], "code": "bad_text", "mono": 10**9}
-    found = verdicts(tmp_path, file_of(ROUNDS), [write_history(tmp_path / "h.jsonl", lines)])
-    assert failed(found) == {"no-invention"}
+    rules = verdicts(tmp_path, file_of(ROUNDS), [write_history(tmp_path / "h.jsonl", lines)])
+    assert failed(rules) == {"no-invention"}
 
 
 def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path: Path) -> None:
@@ -129,24 +129,24 @@ def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path: Pat
 
 def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path: Path) -> None:
     paths = write_histories(tmp_path, ROUNDS)[:2]
-    found = verdicts(tmp_path, file_of(ROUNDS), paths)
-    assert found["no-invention"].status is Status.NOT_CHECKED
-    assert "session 2" in found["no-invention"].needs
-    assert "40 blocks of 1 session not" in found["no-invention"].detail
-    assert found["no-loss"].status is Status.PASS
+    rules = verdicts(tmp_path, file_of(ROUNDS), paths)
+    assert rules["no-invention"].status is Status.NOT_CHECKED
+    assert "session 2" in rules["no-invention"].needs
+    assert "40 blocks of 1 session not" in rules["no-invention"].detail
+    assert rules["no-loss"].status is Status.PASS
 
 
 def test_an_invented_block_of_a_known_session_fails(tmp_path: Path) -> None:
-    found = verdicts(tmp_path, file_of(ROUNDS) + closed((1, "1", 5, "41")), write_histories(tmp_path, ROUNDS))
-    assert failed(found) == {"no-invention"}
-    assert found["no-invention"].counterexample.places[0].line == 7 * 40 + 1
+    rules = verdicts(tmp_path, file_of(ROUNDS) + closed((1, "1", 5, "41")), write_histories(tmp_path, ROUNDS))
+    assert failed(rules) == {"no-invention"}
+    assert rules["no-invention"].counterexample.places[0].line == 7 * 40 + 1
 
 
 def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path: Path) -> None:
     path = write_history(tmp_path / "h.jsonl", history_lines(ROUNDS[:20], "1")[:-1])
-    found = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
-    assert not failed(found)
-    assert found["no-invention"].status is Status.NOT_CHECKED
+    rules = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
+    assert not failed(rules)
+    assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
 def _order_of_two(tmp_path: Path, acked: int, sent: int, boot: str = "b") -> dict[str, Status]:
@@ -161,8 +161,8 @@ def _order_of_two(tmp_path: Path, acked: int, sent: int, boot: str = "b") -> dic
             {"event": "done", **head},
         ]
         paths.append(write_history(tmp_path / f"{name}.jsonl", lines))
-    found = verdicts(tmp_path, closed((0, "b", 5, "1")) + closed((0, "a", 5, "1")), paths)
-    return {rule: verdict.status for rule, verdict in found.items()}
+    rules = verdicts(tmp_path, closed((0, "b", 5, "1")) + closed((0, "a", 5, "1")), paths)
+    return {rule: verdict.status for rule, verdict in rules.items()}
 
 
 def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tmp_path: Path) -> None:
@@ -176,16 +176,16 @@ def test_promise_5_is_checked_only_within_one_boot(tmp_path: Path) -> None:
 
 def test_promise_5_shows_both_blocks(tmp_path: Path) -> None:
     data = closed(*ROUNDS[1]) + closed(*ROUNDS[0]) + file_of(ROUNDS[2:])
-    found = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
-    assert {"session-order", "real-time"} <= failed(found)
-    shown = found["real-time"].counterexample
+    rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
+    assert {"session-order", "real-time"} <= failed(rules)
+    shown = rules["real-time"].counterexample
     assert [place.line for place in shown.places] == [1, 8]
 
 
 def test_an_empty_file_with_acknowledged_messages_is_a_loss(tmp_path: Path) -> None:
-    found = report(tmp_path, b"", write_histories(tmp_path, ROUNDS))
-    assert found.exit_code == 1
-    assert [verdict.rule for verdict in found.failed] == ["no-loss"]
+    result = report(tmp_path, b"", write_histories(tmp_path, ROUNDS))
+    assert result.exit_code == 1
+    assert [verdict.rule for verdict in result.failed] == ["no-loss"]
 
 
 def test_the_fast_and_the_careful_check_agree(tmp_path: Path) -> None:
@@ -215,8 +215,8 @@ def test_a_killed_client_continues_the_same_history(tmp_path: Path) -> None:
     again = {"event": "begin", "session": "1", "from": 1, "to": 40, "boot": "b", "mono": 1, "ts": 3.0}
     resend = {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 1, "mono": 7}
     path = write_history(tmp_path / "h.jsonl", [*lines[:middle], again, resend, *lines[middle:]])
-    found = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
-    assert [found[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+    rules = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
+    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_numbers_used_by_another_program_are_not_checked(tmp_path: Path) -> None:
@@ -227,9 +227,9 @@ def test_numbers_used_by_another_program_are_not_checked(tmp_path: Path) -> None
     again = lines[0] | {"from": 6, "to": 8}
     first = [line for line in lines if 0 < line.get("seq", 0) <= 3]
     path = write_history(tmp_path / "h.jsonl", [lines[0], *first, lines[-1], again, *second, lines[-1]])
-    found = verdicts(tmp_path, file_of(rounds), [path])
-    assert not failed(found)
-    assert "2 blocks of 1 session not" in found["no-invention"].detail
+    rules = verdicts(tmp_path, file_of(rounds), [path])
+    assert not failed(rules)
+    assert "2 blocks of 1 session not" in rules["no-invention"].detail
     path = write_history(tmp_path / "h.jsonl", [lines[0], *first, *second, lines[-1]])
     assert failed(verdicts(tmp_path, file_of(rounds), [path])) == {"no-invention"}
 
@@ -241,8 +241,8 @@ def test_hostile_fields_do_no_harm(tmp_path: Path, field: str, value: object) ->
     lines.insert(3, {"event": "resend", "session": "1", "from": 1, "to": 1, "node": 1, "mono": 5})
     for damaged in range(len(lines)):
         changed = [line | ({field: value} if place == damaged and field in line else {}) for place, line in enumerate(lines)]
-        found = verdicts(tmp_path, file_of(ROUNDS[:3]), [write_history(tmp_path / "h.jsonl", changed)])
-        assert found["framing"].status is Status.PASS
+        rules = verdicts(tmp_path, file_of(ROUNDS[:3]), [write_history(tmp_path / "h.jsonl", changed)])
+        assert rules["framing"].status is Status.PASS
 
 
 def test_an_acknowledgement_after_a_reboot_says_nothing_about_the_time(tmp_path: Path) -> None:

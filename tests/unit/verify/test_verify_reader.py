@@ -12,12 +12,12 @@ from verify_maker import blocks, closed, file_of, good_rounds
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.verify import reader
-from votesync_cli.verify.reader import BlockBatch, End, Malformed, read
+from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 
 
-def pieces(data: bytes) -> tuple[list[BlockBatch], list[Malformed], End]:
-    *rest, end = read(io.BytesIO(data))
-    assert isinstance(end, End)
+def pieces(data: bytes) -> tuple[list[BlockBatch], list[Malformed], FileEnd]:
+    *rest, end = read_blocks(io.BytesIO(data))
+    assert isinstance(end, FileEnd)
     return [one for one in rest if not isinstance(one, Malformed)], [one for one in rest if isinstance(one, Malformed)], end
 
 
@@ -42,12 +42,12 @@ def ends(data: bytes) -> list[tuple[int, int]]:
 
 
 def ends_by_lines(data: bytes) -> list[tuple[int, int]]:
-    found, offset = [], 0
+    places, offset = [], 0
     for number, line in enumerate(data.split(b"\n"), 1):
         offset += len(line) + 1
         if line == SEPARATOR[:-1]:
-            found.append((number, offset))
-    return found
+            places.append((number, offset))
+    return places
 
 
 texts = st.one_of(
@@ -63,7 +63,7 @@ def test_the_reader_reads_what_nodes_write(rounds: list[list[tuple[int, str, int
     data = file_of(rounds)
     _, faults, end = pieces(data)
     assert not faults
-    assert end == End(len(data), data.count(b"\n"), 0, None, data.count(b"\n") + 1)
+    assert end == FileEnd(len(data), data.count(b"\n"), 0, None, data.count(b"\n") + 1)
     assert placed(data) == by_lines(data)
     assert ends(data) == ends_by_lines(data)
 
@@ -85,7 +85,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size: int) -> None:
             return super().read(size)
 
     data = file_of(good_rounds(20)) + b"garbage\n" + closed((1, "é", 5, "x y")) + closed((1, "c", 5, "é"))
-    slow = [piece for piece in read(Drip(data)) if isinstance(piece, BlockBatch)]
+    slow = [piece for piece in read_blocks(Drip(data)) if isinstance(piece, BlockBatch)]
     assert [(run.line_of(i), run.body_of(i)) for run in slow for i in range(len(run))] == [row[::2] for row in by_lines(data)]
     assert [end for run in slow for end in run.round_ends()] == ends_by_lines(data)
 
@@ -154,12 +154,12 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it() -> None:
 
     stream = Long()
     tracemalloc.start()
-    found = list(read(stream))
+    parts = list(read_blocks(stream))
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    faults = [piece for piece in found if isinstance(piece, Malformed)]
+    faults = [piece for piece in parts if isinstance(piece, Malformed)]
     assert [fault.line for fault in faults] == [4]
-    assert [(run.line_of(0), run.texts[0]) for run in found if isinstance(run, BlockBatch)] == [(1, b"1"), (5, b"2")]
+    assert [(run.line_of(0), run.texts[0]) for run in parts if isinstance(run, BlockBatch)] == [(1, b"1"), (5, b"2")]
     assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK
 
 

@@ -28,10 +28,10 @@ def judged(tmp_path: Path, logs: Logs, data: bytes | None = None) -> dict[str, V
 
 
 def test_a_run_without_faults_passes(tmp_path: Path) -> None:
-    found = judged(tmp_path, logs_of(ROUNDS))
-    assert (found["majority"].status, found["one-writer"].status) == (Status.PASS, Status.PASS)
-    assert "12 rounds" in found["majority"].detail
-    assert "60 turns" in found["one-writer"].detail
+    rules = judged(tmp_path, logs_of(ROUNDS))
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
+    assert "12 rounds" in rules["majority"].detail
+    assert "60 turns" in rules["one-writer"].detail
 
 
 def test_logs_with_a_compose_prefix_are_read() -> None:
@@ -76,9 +76,9 @@ def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path: Path)
     logs = logs_of(ROUNDS)
     _listed(logs, (0, 1, 2, 3), (0, 1, 2))
     _without_votes(logs, MIDDLE + 2, (2, 3, 4))
-    found = judged(tmp_path, logs)["majority"]
-    assert found.status is Status.PASS
-    assert "a majority of 3 to 5 nodes" in found.detail
+    verdict = judged(tmp_path, logs)["majority"]
+    assert verdict.status is Status.PASS
+    assert "a majority of 3 to 5 nodes" in verdict.detail
     _without_votes(logs, MIDDLE - 1, (2, 3, 4))
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
@@ -120,8 +120,8 @@ def test_what_was_removed_from_long_logs_is_not_checked_rather_than_wrong(gaps: 
             log[first : first + length] = [gone[-1] | {"event": "thinned", "count": len(gone), "last": last}]
         assert log[0] == start(node)
     with TemporaryDirectory() as directory:
-        found = judged(Path(directory), logs)
-    assert Status.FAIL not in {found["majority"].status, found["one-writer"].status}, found
+        rules = judged(Path(directory), logs)
+    assert Status.FAIL not in {rules["majority"].status, rules["one-writer"].status}, rules
 
 
 def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once() -> None:
@@ -192,9 +192,9 @@ def test_rounds_older_than_the_logs_are_not_checked(tmp_path: Path) -> None:
 
 def test_logs_without_start_prove_nothing(tmp_path: Path) -> None:
     logs = {node: log[1:] for node, log in logs_of(ROUNDS).items()}
-    found = judged(tmp_path, logs)
-    assert found["majority"].status is Status.NOT_CHECKED
-    assert found["one-writer"].status is Status.NOT_CHECKED
+    rules = judged(tmp_path, logs)
+    assert rules["majority"].status is Status.NOT_CHECKED
+    assert rules["one-writer"].status is Status.NOT_CHECKED
 
 
 def test_the_votes_behind_an_open_end_are_those_of_its_own_round(tmp_path: Path) -> None:
@@ -278,8 +278,8 @@ def test_a_superseded_writer_may_repeat_decided_bytes(tmp_path: Path) -> None:
     last = grant["turns"][-1][3]
     turn = {"event": "turn", "round": MIDDLE, "attempt": 1, "turns": [[2, grant["turns"][2][2], last]], "position": last}
     logs[0].insert(logs[0].index(again) + 1, grant | turn)
-    found = judged(tmp_path, logs)
-    assert found["one-writer"].status is Status.PASS
+    rules = judged(tmp_path, logs)
+    assert rules["one-writer"].status is Status.PASS
 
 
 def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path: Path) -> None:
@@ -295,9 +295,9 @@ def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path: 
 
 def test_a_recreated_cluster_starts_its_logs_over(tmp_path: Path) -> None:
     old, new = logs_of(good_rounds(30, sessions=4)), logs_of(ROUNDS)
-    found = judged(tmp_path, {node: old[node] + new[node] for node in range(NODES)})
-    assert (found["majority"].status, found["one-writer"].status) == (Status.PASS, Status.PASS)
-    assert "12 grants" in found["one-writer"].detail
+    rules = judged(tmp_path, {node: old[node] + new[node] for node in range(NODES)})
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
+    assert "12 grants" in rules["one-writer"].detail
 
 
 @pytest.mark.parametrize("last", [0, 1])
@@ -305,8 +305,8 @@ def test_a_log_that_was_recorded_while_its_node_ran_on_is_not_told_twice(tmp_pat
     logs = logs_of(ROUNDS)
     for log in logs.values():
         log[0] |= {"pid": 7, "last": last}
-    found = judged(tmp_path, {node: log[: len(log) // 2] + log for node, log in logs.items()})
-    assert (found["majority"].status, found["one-writer"].status) == (Status.PASS, Status.PASS)
+    rules = judged(tmp_path, {node: log[: len(log) // 2] + log for node, log in logs.items()})
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
 
 
 def test_a_new_journal_in_the_place_of_a_lost_one_is_no_new_cluster(tmp_path: Path) -> None:
@@ -315,9 +315,9 @@ def test_a_new_journal_in_the_place_of_a_lost_one_is_no_new_cluster(tmp_path: Pa
     begin = [start(4) | {"joins": True}, start(4) | {"event": "peer_up", "peer": 0}]
     caught_up = [event for event in logs[4][:at] if event["event"] == "vote"]
     logs[4][at:at] = [*begin, *caught_up]
-    found = judged(tmp_path, logs)
-    assert (found["majority"].status, found["one-writer"].status) == (Status.PASS, Status.PASS)
-    assert "12 rounds" in found["majority"].detail
+    rules = judged(tmp_path, logs)
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
+    assert "12 rounds" in rules["majority"].detail
 
 
 def _replaced_leader(*lists: tuple[int, ...]) -> Logs:
@@ -334,9 +334,9 @@ def _replaced_leader(*lists: tuple[int, ...]) -> Logs:
 @pytest.mark.parametrize("lists", [((0, 1, 2, 3), (0, 1, 2, 3, 4)), ()])
 def test_rounds_of_a_replaced_leader_whose_log_is_missing_are_not_proven(tmp_path: Path, lists: tuple[tuple[int, ...]]) -> None:
     """As in an archive, which has only the run behind the replacement."""
-    found = judged(tmp_path, _replaced_leader(*lists))
-    assert (found["majority"].status, found["one-writer"].status) == (Status.NOT_CHECKED, Status.NOT_CHECKED)
-    assert f"{MIDDLE - 1} rounds not proven" in found["majority"].detail
+    rules = judged(tmp_path, _replaced_leader(*lists))
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.NOT_CHECKED, Status.NOT_CHECKED)
+    assert f"{MIDDLE - 1} rounds not proven" in rules["majority"].detail
 
 
 def test_what_follows_the_replacement_is_judged_though_the_first_log_is_missing(tmp_path: Path) -> None:
@@ -371,6 +371,6 @@ def test_concatenated_logs_are_valid(tmp_path: Path) -> None:
     ahead = [event for index in (11, 12) for event in events(logs, "ballot", index)]
     at = logs[0].index(events(logs, "grant", 11)[0])
     logs[0][at:] = [event for event in ahead if event not in logs[0][:at]]
-    found = judged(tmp_path, logs)
-    assert found["one-writer"].status is Status.NOT_CHECKED
-    assert "8 turns whose grant is in no log" in found["one-writer"].detail
+    rules = judged(tmp_path, logs)
+    assert rules["one-writer"].status is Status.NOT_CHECKED
+    assert "8 turns whose grant is in no log" in rules["one-writer"].detail

@@ -77,6 +77,6 @@ def report(directory: Path, data: bytes, histories: list[Path] | None = None, **
     return check(path, Evidence(read_histories(histories) if histories else None, **evidence))
 
 
-def failed(found: dict[str, Verdict]) -> set[str]:
+def failed(rules: dict[str, Verdict]) -> set[str]:
     """The rules that failed."""
-    return {rule for rule, verdict in found.items() if verdict.status is Status.FAIL}
+    return {rule for rule, verdict in rules.items() if verdict.status is Status.FAIL}

@@ -159,9 +159,9 @@ class OrderReader:
     unplaced: int = 0
     _seen: dict[bytes, list[int]] = field(default_factory=dict)  # session -> its index, its blocks so far
 
-    def feed(self, run: BlockBatch) -> None:
+    def feed(self, batch: BlockBatch) -> None:
         """Add blocks."""
-        for session, time, text in zip(run.sessions, run.times, run.texts, strict=True):
+        for session, time, text in zip(batch.sessions, batch.times, batch.texts, strict=True):
             counters = self._seen.get(session)
             if counters is None:
                 counters = self._seen[session] = [len(self.names), 0]

@@ -64,7 +64,7 @@ def _blocks(model: RunReport) -> Iterator[str]:
     yield markdown_table(tables.classes(model))
     yield from _lacks(model, "votes", "histories")
     yield "## Votes, leaders and faults"
-    yield markdown_table(tables.nodes(model))
+    yield markdown_table(tables.node_table(model))
     yield from (*_cut(tables.reigns(model)), *_cut(tables.events(model)), *_lacks(model, "votes"))
     yield "## Fairness of the order"
     yield from (*map(escaped, tables.order_sentences(model)), *_cut(tables.fairness(model)))

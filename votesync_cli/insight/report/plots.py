@@ -23,9 +23,9 @@ from votesync_cli.votes.text import duration
 WIDE, NARROW = 860, 380  # pixels
 HIGH = 150  # pixels of the axes, unless they have rows
 MOST_ROWS = 40
-MOST_TOLD = 12  # items in a description
+MOST_DESCRIBED = 12  # items in a description
 SINCE, WAITED = "seconds since the start", "from the first attempt to the acknowledgement"
-Spell = TypeVar("Spell", FaultSpan, Reign)
+_Period = TypeVar("_Period", FaultSpan, Reign)
 
 
 class Plot(NamedTuple):
@@ -67,7 +67,7 @@ def _wanted(model: RunReport) -> Iterator[tuple[str, str, str, Callable[[RunRepo
         tallies = [
             f"node {n.node}: {n.yes} yes, {n.late} late, {sum(n.no.values())} no, {n.silent} silent" for n in votes.nodes
         ]
-        yield "votes", f"Votes of each node{those}", "; ".join(tallies[:MOST_TOLD]) + ".", _votes
+        yield "votes", f"Votes of each node{those}", "; ".join(tallies[:MOST_DESCRIBED]) + ".", _votes
     if waits := _waits(model):
         those = f" (the {MOST_ROWS} that waited longest)" if len(waits) > MOST_ROWS else ""
         ends = min(waits, key=lambda one: one[1].p99), max(waits, key=lambda one: one[1].p99)
@@ -99,8 +99,8 @@ def _trouble_text(model: RunReport) -> str:
 
 
 def _some(phrases: Sequence[str]) -> str:
-    more = f", and {len(phrases) - MOST_TOLD} more" if len(phrases) > MOST_TOLD else ""
-    return "; ".join(phrases[:MOST_TOLD]) + more
+    more = f", and {len(phrases) - MOST_DESCRIBED} more" if len(phrases) > MOST_DESCRIBED else ""
+    return "; ".join(phrases[:MOST_DESCRIBED]) + more
 
 
 def _classes_text(model: RunReport) -> str:
@@ -117,7 +117,7 @@ def _time(model: RunReport, width: int) -> Scale:
     return linear(cut.begin(cut.parts), width // 80, 1_000_000)
 
 
-def _visible(model: RunReport, spells: Iterable[Spell]) -> list[Spell]:
+def _visible(model: RunReport, spells: Iterable[_Period]) -> list[_Period]:
     """Those that lie on the time axis, at least in part."""
     cut = model.curves.cut
     return [one for one in spells if one.end >= cut.start and one.start <= cut.begin(cut.parts)]

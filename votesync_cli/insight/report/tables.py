@@ -191,7 +191,7 @@ def classes(model: RunReport) -> Table:
     )
 
 
-def nodes(model: RunReport) -> Table:
+def node_table(model: RunReport) -> Table:
     """One row per node."""
     span = max(1, model.votes.span)
     turns = max(1, sum(node.turns for node in model.votes.nodes))

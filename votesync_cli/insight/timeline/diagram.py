@@ -35,7 +35,7 @@ ARROWS = ("ballot", "vote", "late", "refusal", "grant", "pass", "written", "asks
 _ANSWERS = {"ok": "is acknowledged", "fail": "is rejected", "unknown": "ends without an answer"}
 
 
-class Lane(NamedTuple):
+class DiagramLane(NamedTuple):
     """The line of a node or a client session."""
 
     kind: Literal["node", "client"]
@@ -116,7 +116,7 @@ class Violation(NamedTuple):
 class Timeline:
     """The diagram. The first `nodes` lanes belong to nodes. `notes` are caveats."""
 
-    lanes: list[Lane] = field(default_factory=list)
+    lanes: list[DiagramLane] = field(default_factory=list)
     nodes: int = 0
     zero: int = 0
     began: float = 0.0
@@ -220,7 +220,7 @@ class _Drawing:
         nodes, sessions = recording.nodes, recording.sessions if choice.clients else ()
         self._recording, self._start, self._end = recording, start, end
         self._lane = {name: number for number, name in enumerate([*nodes, *sessions])}
-        lanes = [*(Lane("node", str(node)) for node in nodes), *(Lane("client", session) for session in sessions)]
+        lanes = [*(DiagramLane("node", str(node)) for node in nodes), *(DiagramLane("client", session) for session in sessions)]
         self._out = Timeline(lanes, len(nodes), start)
         self._mark: dict[int, int] = {}  # id of an event -> its mark
 

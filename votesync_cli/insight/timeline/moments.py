@@ -33,7 +33,7 @@ class Moment(NamedTuple):
     arrows: tuple[Arrow, ...] = ()
 
 
-def moments(picture: Timeline) -> list[Moment]:
+def find_moments(picture: Timeline) -> list[Moment]:
     """The moments of a picture, by time."""
     happened = [mark.event for mark in picture.marks if isinstance(mark.event, Happening) and mark.round is None]
     unsorted = [*_elections(picture), *_states(noticed_bands(picture)), *_others(happened, picture)]

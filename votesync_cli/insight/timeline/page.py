@@ -16,7 +16,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Timeline, noticed_bands
-from votesync_cli.insight.timeline.moments import moments
+from votesync_cli.insight.timeline.moments import find_moments
 from votesync_cli.jsonlines import pick
 from votesync_cli.result import plural
 from votesync_cli.votes.blocks import FileRound
@@ -87,7 +87,7 @@ def round_rows(picture: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -
 def between(picture: Timeline) -> dict[str, Any]:
     """What happened between the rounds: moments for the viewer, single events and bands for the lanes."""
     return {
-        "moments": [[m.t, m.end - m.t, m.kind, m.nodes, m.term, m.text, _flat(m.arrows, m.t)] for m in moments(picture)],
+        "moments": [[m.t, m.end - m.t, m.kind, m.nodes, m.term, m.text, _flat(m.arrows, m.t)] for m in find_moments(picture)],
         "marks": [[m.t, m.lane, m.kind, m.term, m.text] for m in picture.marks if m.round is None],
         "bands": [[b.lane, b.start, b.end - b.start, b.kind, b.text, b.links, int(b.is_open)] for b in noticed_bands(picture)],
     }

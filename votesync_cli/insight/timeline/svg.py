@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from html import escape
 
 from votesync_cli.insight.timeline.axis import Axis
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Lane, Mark, Timeline
+from votesync_cli.insight.timeline.diagram import STATES, Arrow, DiagramLane, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.votes.text import duration
 
@@ -126,7 +126,7 @@ class _Drawing:
         self._picture = picture
         self._axis = axis
         self._bottom = TOP + LANE * len(picture.lanes)
-        self._proposed = {(spell.round, Lane("node", str(spell.leader))): spell.start for spell in picture.rounds}
+        self._proposed = {(spell.round, DiagramLane("node", str(spell.leader))): spell.start for spell in picture.rounds}
 
     def _x(self, t: int) -> float:
         return round(LEFT + self._axis.at(t), 1)

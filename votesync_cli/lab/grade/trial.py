@@ -7,7 +7,7 @@ from pathlib import Path
 
 from node_runtime.protocol.blocks import native_body
 from votesync_cli.verify.findings import place_of
-from votesync_cli.verify.reader import BlockBatch, read
+from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
 
 
@@ -101,5 +101,5 @@ class Trial:
 def blocks_of(output: Path) -> tuple[Place, ...]:
     """All blocks of a file. Raises: OSError."""
     with output.open("rb") as stream:
-        runs = [piece for piece in read(stream) if isinstance(piece, BlockBatch)]
+        runs = [piece for piece in read_blocks(stream) if isinstance(piece, BlockBatch)]
     return tuple(place_of(run, place) for run in runs for place in range(len(run)))

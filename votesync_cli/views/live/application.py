@@ -43,7 +43,7 @@ class Application(App[signal.Signals]):
         self._close_messages_no_wait()
 
 
-def run(make: Callable[[], Application], look: Common) -> None:
+def run_app(make: Callable[[], Application], look: Common) -> None:
     """Run an app. If a signal ended it, the signal then takes its usual effect.
 
     Raises: any exception in the app.

@@ -69,7 +69,7 @@ class Nodes(Listing):
         self.board: Board | None = None
 
     @property
-    def chosen(self) -> list[int]:
+    def targets(self) -> list[int]:
         """The nodes that verbs act on."""
         return sorted(self.marked) or ([self.board.nodes[self.cursor].node] if self.board is not None else [])
 
@@ -180,11 +180,11 @@ class TopApp(Application):
         if len(self.query("#headline, Nodes, #troubles, Rounds, #events")) < 5:
             return  # the app is closing, and some of its parts are gone already
         self.board = board
-        self._tell("#headline", top.headline(board))
+        self._tell("#headline", top.board_headline(board))
         self._tell("#troubles", top.troubles(board))
         self.query_one(Nodes).draw(board)
         self.query_one(Rounds).draw(board)
-        self.query_one("#events", Lines).show([DiagramRow(line) for line in top.events(board, None)])
+        self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(board, None)])
 
     def _tell(self, where: str, lines: Sequence[str]) -> None:
         """Replace a text. The whole screen is laid out again only if its number of lines may have changed."""
@@ -207,7 +207,7 @@ class TopApp(Application):
 
     def action_act(self, verb: str) -> None:
         """Run a verb on the selected nodes."""
-        self._act(verb, self.query_one(Nodes).chosen)
+        self._act(verb, self.query_one(Nodes).targets)
 
     @work(thread=True)
     def _act(self, verb: str, nodes: Sequence[int]) -> None:
