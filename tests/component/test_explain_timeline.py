@@ -158,13 +158,9 @@ def test_diagrams_are_written_atomically_and_reported_on_stderr(run: Path, tmp_p
     assert files["shiviz"].read_text("utf-8").startswith("(?<host>")
 
 
-@pytest.mark.parametrize("rounds", ["x", "..", "", "4..x"])
-def test_an_invalid_range_of_rounds_is_rejected(run: Path, rounds: str) -> None:
-    votesync("timeline", "--run", run, "--rounds", rounds, code=2)
-
-
 @pytest.mark.parametrize(
-    ("rounds", "code", "says"), [("70-90", 3, "rounds 2 to 6"), ("5", 3, "cover rounds 5"), ("4..x", 2, "10..20")]
+    ("rounds", "code", "says"),
+    [("70-90", 3, "rounds 2 to 6"), ("5", 3, "cover rounds 5"), *((text, 2, "10..20") for text in ("x", "..", "", "4..x"))],
 )
 def test_rounds_that_are_not_there_are_no_empty_page(run: Path, rounds: str, code: int, says: str) -> None:
     done = votesync("timeline", "--run", run, "--rounds", rounds, "--html", run / "page.html", code=code)

@@ -210,17 +210,10 @@ def test_a_malicious_archive_is_rejected_without_leftovers(
     assert not Path("/tmp/votesync-escaped").exists()
 
 
-def test_an_oversized_archive_is_rejected_before_it_fills_the_disk(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("kind", "size"), [(tarfile.REGTYPE, 1 << 50), (tarfile.XHDTYPE, 1 << 32)])
+def test_an_oversized_file_or_header_is_rejected_before_it_is_read(tmp_path: Path, kind: bytes, size: int) -> None:
     entry = tarfile.TarInfo("run/output.txt")
-    entry.size = 1 << 50
-    (tmp_path / "bomb.tar.gz").write_bytes(gzip.compress(entry.tobuf() + bytes(1 << 20)))
-    with pytest.raises(UsageError, match="it is too large"):
-        unpacked(tmp_path / "bomb.tar.gz")
-
-
-def test_an_oversized_header_is_not_read_into_memory(tmp_path: Path) -> None:
-    entry = tarfile.TarInfo("x")
-    entry.type, entry.size = tarfile.XHDTYPE, 1 << 32
+    entry.type, entry.size = kind, size
     (tmp_path / "bomb.tar.gz").write_bytes(gzip.compress(entry.tobuf() + bytes(1 << 20)))
     with pytest.raises(UsageError, match="it is too large"):
         unpacked(tmp_path / "bomb.tar.gz")

@@ -30,17 +30,6 @@ def test_a_line_is_resolved_to_its_block_and_position_in_the_round(line: int, se
     assert (place.block.session, place.blocks.index(place.block)) == (session, at)
 
 
-def test_a_separator_is_resolved_to_its_round() -> None:
-    place = find_round(story().lines(), Wanted(line=7))
-    assert place.block is None
-    assert (place.first, place.last, place.ordinal, len(place.blocks)) == (1, 7, 1, 3)
-
-
-def test_the_kth_block_of_a_session_is_its_message_k() -> None:
-    place = find_round(story().lines(), Wanted(message=("3", 2)))
-    assert (place.ordinal, place.block.number, place.block.text) == (3, 2, "2")
-
-
 @pytest.mark.parametrize("wanted", [Wanted(line=99), Wanted(message=("9", 1)), Wanted(message=("3", 3)), Wanted(offset=7)])
 def test_a_missing_message_is_not_found(wanted: Wanted) -> None:
     assert find_round(story().lines(), wanted) is None

@@ -36,9 +36,7 @@ def of_round(picture: Timeline, index: int) -> Counter[str]:
 
 def test_every_vote_has_a_ballot_that_led_to_it_and_comes_back_to_the_leader() -> None:
     picture = drawn()
-    assert of_round(picture, 2)["ballot"] == 4
-    assert of_round(picture, 2)["vote"] == 2
-    assert of_round(picture, 2)["late"] == 2
+    assert [of_round(picture, 2)[kind] for kind in ("ballot", "vote", "late")] == [4, 2, 2]
     assert of_round(picture, 3)["refusal"] == 1
     for arrow in picture.arrows:
         assert arrow.arrives >= arrow.t

@@ -86,7 +86,7 @@ def test_symbols_become_speakable_words(written: str, read: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("nodes", "told"),
+    ("nodes", "phrase"),
     [
         ([], "none"),
         ([3], "3"),

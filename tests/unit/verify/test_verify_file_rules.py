@@ -26,16 +26,6 @@ def test_the_sample_of_the_readme_passes(tmp_path: Path) -> None:
     assert [rules[rule].status for rule in ("framing", "order", "session-order", "complete")] == [Status.PASS] * 4
 
 
-def test_older_bodies_and_decimal_times_pass(tmp_path: Path) -> None:
-    old = ["client[3] - 307326 - M[0]", "client[1] - 307326.25 - M[0]", "client[2] - 307326.5 - M[0]"]
-    data = b"".join(render_block(node, body) for node, body in zip((3, 1, 2), old, strict=True)) + SEPARATOR
-    assert not failed(verdicts(tmp_path, data))
-
-
-def test_times_may_decrease_between_rounds(tmp_path: Path) -> None:
-    assert not failed(verdicts(tmp_path, closed((0, "a", 9, "1")) + closed((0, "a", 5, "2"))))
-
-
 @pytest.mark.parametrize(
     ("rows", "part"),
     [
@@ -54,9 +44,18 @@ def test_a_violation_of_order_has_both_blocks(tmp_path: Path, rows: list[Row], p
     assert [place.text.encode() + b"\n" for place in verdict.counterexample.places] == [blocks(row) for row in rows]
 
 
-@pytest.mark.parametrize("rows", [[(0, "a", 5, "1"), (0, "a", 5, "2")], [(0, "b", 5, "1"), (1, "a", 5, "1")]])
-def test_order_accepts_equal_times(tmp_path: Path, rows: list[Row]) -> None:
-    assert not failed(verdicts(tmp_path, closed(*rows)))
+OLDER = {3: "client[3] - 307326 - M[0]", 1: "client[1] - 307326.25 - M[0]", 2: "client[2] - 307326.5 - M[0]"}
+VALID = {
+    "older bodies, decimal times": b"".join(render_block(node, body) for node, body in OLDER.items()) + SEPARATOR,
+    "times decrease between rounds": closed((0, "a", 9, "1")) + closed((0, "a", 5, "2")),
+    "equal times of one session": closed((0, "a", 5, "1"), (0, "a", 5, "2")),
+    "equal times of two nodes": closed((0, "b", 5, "1"), (1, "a", 5, "1")),
+}
+
+
+@pytest.mark.parametrize("name", VALID)
+def test_order_accepts(tmp_path: Path, name: str) -> None:
+    assert not failed(verdicts(tmp_path, VALID[name]))
 
 
 def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path: Path) -> None:

@@ -88,14 +88,16 @@ def test_without_done_what_was_sent_last_may_be_missing(tmp_path: Path) -> None:
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
-def test_clocks_without_a_name_are_compared_with_no_other(tmp_path: Path) -> None:
-    """By their own clocks, `b` was acknowledged long before `a` was sent, and stands behind it."""
-    paths = []
-    for name, mono in (("a", 10**9), ("b", 5)):
-        lines = [sent(name, 1, "x", mono=mono), answer(name, 1, mono=mono + 1)]
-        paths.append(put(tmp_path / f"{name}.jsonl", *lines))
-    data = closed((0, "a", 51, "x")) + closed((0, "b", 51, "x"))
-    assert verdicts(tmp_path, data, paths)["real-time"].status is Status.NOT_CHECKED
+@pytest.mark.parametrize(
+    ("sent_at", "boots", "status"),
+    [(160, "xx", "FAIL"), (140, "xx", "PASS"), (160, "xy", "NOT CHECKED"), (160, "", "NOT CHECKED")],
+)
+def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tmp_path: Path, sent_at, boots, status) -> None:
+    """`a` is acknowledged at 150, and stands behind `b`. Clocks of two boots, or without a name, are not compared."""
+    heads = [begins(name, boot=boot) for name, boot in zip("ab", boots, strict=False)]
+    a = put(tmp_path / "a.jsonl", *heads[:1], sent("a", 1, "x"), answer("a", 1))
+    b = put(tmp_path / "b.jsonl", *heads[1:], sent("b", 1, "x", mono=sent_at), answer("b", 1, mono=300))
+    assert verdicts(tmp_path, closed((0, "b", 51, "x")) + closed((0, "a", 51, "x")), [a, b])["real-time"].status == status
 
 
 # --- the same number, another message ---

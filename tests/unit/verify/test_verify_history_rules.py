@@ -149,31 +149,6 @@ def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path: Path) -> Non
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
-def _order_of_two(tmp_path: Path, acked: int, sent: int, boot: str = "b") -> dict[str, Status]:
-    """Session b stands before a in the file; a was acknowledged at `acked`, b sent at `sent`."""
-    paths = []
-    for name, invoked, ok, clock in (("a", 1, acked, "b"), ("b", sent, sent + 100, boot)):
-        head = {"session": name, "mono": invoked}
-        lines = [
-            {"event": "begin", **head, "from": 1, "to": 1, "boot": clock, "ts": 1.0},
-            {"event": "invoke", **head, "seq": 1, "time": 5, "text": "1", "node": 0},
-            {"event": "ok", **head, "seq": 1, "round": 1, "offset": 0, "mono": ok},
-            {"event": "done", **head},
-        ]
-        paths.append(write_history(tmp_path / f"{name}.jsonl", lines))
-    rules = verdicts(tmp_path, closed((0, "b", 5, "1")) + closed((0, "a", 5, "1")), paths)
-    return {rule: verdict.status for rule, verdict in rules.items()}
-
-
-def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tmp_path: Path) -> None:
-    assert _order_of_two(tmp_path, acked=50, sent=60)["real-time"] is Status.FAIL
-    assert _order_of_two(tmp_path, acked=60, sent=50)["real-time"] is Status.PASS
-
-
-def test_promise_5_is_checked_only_within_one_boot(tmp_path: Path) -> None:
-    assert _order_of_two(tmp_path, acked=50, sent=60, boot="other")["real-time"] is Status.NOT_CHECKED
-
-
 def test_promise_5_shows_both_blocks(tmp_path: Path) -> None:
     data = closed(*ROUNDS[1]) + closed(*ROUNDS[0]) + file_of(ROUNDS[2:])
     rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))

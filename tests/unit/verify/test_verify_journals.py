@@ -109,6 +109,7 @@ def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahea
 def test_rule_23_the_hint_may_be_behind_what_was_decided(tmp_path: Path) -> None:
     five(tmp_path, decided=2)
     assert judged(tmp_path, file_of(ROUNDS)).status is Status.PASS
+    assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL, "and is checked"
 
 
 def test_a_changed_byte_is_shown_with_its_line(tmp_path: Path) -> None:
@@ -122,11 +123,6 @@ def test_a_changed_byte_is_shown_with_its_line(tmp_path: Path) -> None:
     assert [place.line for place in verdict.counterexample.places] == [line, line]
     assert "time: 1014" in verdict.counterexample.places[0].text
     assert "time: 1013" in verdict.counterexample.places[1].text
-
-
-def test_a_changed_byte_after_the_hint_is_detected_too(tmp_path: Path) -> None:
-    five(tmp_path, decided=2)
-    assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL
 
 
 def test_bytes_that_are_in_no_journal_are_detected(tmp_path: Path) -> None:

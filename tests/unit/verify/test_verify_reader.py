@@ -132,11 +132,9 @@ def test_bodies(body: str, columns: tuple[bytes, bytes, bytes]) -> None:
     assert (runs[0].sessions[0], runs[0].times[0], runs[0].texts[0]) == columns
 
 
-@pytest.mark.parametrize("cut", range(1, 120))
+@pytest.mark.parametrize("cut", range(1, len(closed((1, "a", 5, "1")))))
 def test_a_truncated_file_is_well_formed_but_incomplete(cut: int) -> None:
     data = closed((1, "a", 5, "1"))
-    if cut >= len(data):
-        cut = len(data) - 1
     _, faults, end = pieces(data[:-cut])
     assert not faults
     assert end.torn is not None or end.open_line == 1
