@@ -20,6 +20,7 @@ from node_runtime.core.members import expelled, objection
 from node_runtime.core.steps import (
     AddMember,
     Asked,
+    FileFailed,
     HandOver,
     Input,
     LinkBusy,
@@ -142,10 +143,13 @@ class Node:
         )
 
     async def close(self, reason: str) -> None:
-        """Stop the node: write the reason to the vote log and close everything."""
+        """Stop the node: fsync the file, which no running node may be left to repair, log the reason and close everything."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
+        outcome = await self._loop.run_in_executor(None, self._duties.sync_file, 0)
+        if isinstance(outcome, FileFailed):
+            self._trace("file_error", error=outcome.error, retry_us=0)
         self._trace("stop", reason=reason)
         self._write_events()
         await self.gateway.close()
