@@ -126,6 +126,8 @@ def test_a_manipulated_output_is_detected_and_prevents_a_start(trio: Trio, place
         lambda: all(trio.status(node)["synced"] >= trio.status(node)["decided"] - 1 for node in range(3)), "the file is fsynced"
     )
     at = int(output.stat().st_size * place)
+    trio.send()  # a journal notes how far the file is fsynced with its next round
+    trio.agree()
     descriptor = os.open(output, os.O_RDWR)
     right = os.pread(descriptor, 1, at)
     try:
