@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from node_runtime.checkpoints.job import SECOND, Job, Pause, Workplace, blocks
 from node_runtime.core.rounds import MAX_BLOCK
 from node_runtime.core.search import Search
-from node_runtime.core.sessions import ENTRY_BYTES, key_of, mark_of
+from node_runtime.core.sessions import ENTRY_BYTES, entry_key, mark_of
 from node_runtime.core.steps import LookedUp
 from node_runtime.protocol.blocks import is_same
 from node_runtime.protocol.checkpoint import Checkpoint, Stretch
@@ -58,7 +58,7 @@ class Lookups:
         base = files.base
         assert base is not None
         entries, checkpoint = base.sessions[::ENTRY_BYTES], base.checkpoint
-        at = bisect_left(entries, key_of(search.session), key=lambda offset: files.read(base, offset, ENTRY_BYTES))
+        at = bisect_left(entries, entry_key(search.session), key=lambda offset: files.read(base, offset, ENTRY_BYTES))
         seq, index = mark_of(files.read(base, entries[at], ENTRY_BYTES))
         number = bisect_left(range(checkpoint.stretch_count), index, key=lambda number: checkpoint.stretch(number).last)
         self._cursors[search] = _Cursor(checkpoint, number, seq, set(range(search.first, search.wanted + 1)))

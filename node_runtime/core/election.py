@@ -7,7 +7,7 @@ vote and stands for no election until a leader has filled its log again (rule 21
 from __future__ import annotations
 
 from node_runtime.core import members
-from node_runtime.core.quorum import Tally
+from node_runtime.core.quorum import VoteCount
 from node_runtime.core.replication import start_leading
 from node_runtime.core.state import Candidate, CoreState, FileState, Follower, Leader
 from node_runtime.protocol.messages import NodeId, VoteReply, VoteRequest
@@ -119,7 +119,7 @@ def stand(core: CoreState, *, pre: bool, handover: bool = False) -> None:
         core.election.voted_at = core.now
         core.counters["elections"] += 1
     core.trace("election", pre=pre)
-    tally = Tally(core.nodes)
+    tally = VoteCount(core.nodes)
     tally.add(core.me)
     role = Candidate(core.election_deadline(), core.now)
     if not pre:
@@ -139,7 +139,7 @@ def stand(core: CoreState, *, pre: bool, handover: bool = False) -> None:
     _count(core, role, tally)
 
 
-def _count(core: CoreState, role: Candidate, tally: Tally) -> None:
+def _count(core: CoreState, role: Candidate, tally: VoteCount) -> None:
     if not tally.won:
         return
     if tally is role.answers:

@@ -16,7 +16,7 @@ def reached_by_majority(positions: Iterable[int]) -> int:
     return ordered[(len(ordered) - 1) // 2]
 
 
-class Tally:
+class VoteCount:
     """Votes counted as a set of configured nodes: duplicates and unknown nodes do not count (rule 4)."""
 
     def __init__(self, voters: Iterable[int]) -> None:

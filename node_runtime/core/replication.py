@@ -12,7 +12,7 @@ from operator import attrgetter
 from node_runtime.core import members
 from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.rounds import build_round, check_round, split, summary
-from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, Progress
+from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, PeerProgress
 from node_runtime.core.steps import LinkChanged, Persisted
 from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, No, NodeId, Policy, Round, Vote
 from node_runtime.protocol.round_codec import encode_member_round
@@ -54,7 +54,7 @@ def meet_members(core: CoreState, leader: Leader) -> None:
         if seat != core.me:
             progress = before.get(seat)
             if progress is None:
-                progress = Progress(next=core.log.last.index + 1, heard=core.now, up=seat not in core.links.down)
+                progress = PeerProgress(next=core.log.last.index + 1, heard=core.now, up=seat not in core.links.down)
             progress.counts = voter
             progress.journal = journal if journal != ANY_JOURNAL else progress.journal
             leader.peers[seat] = progress
@@ -205,11 +205,11 @@ def _send_heartbeats(core: CoreState, leader: Leader) -> None:
         core.out.early.append((peer, made[index]))
 
 
-def _can_send(core: CoreState, progress: Progress) -> bool:
+def _can_send(core: CoreState, progress: PeerProgress) -> bool:
     return not progress.probing and progress.next <= core.log.last.index and progress.in_flight_bytes < MAX_IN_FLIGHT
 
 
-def _next_rounds(core: CoreState, progress: Progress, *, check: bool) -> Sequence[Round] | None:
+def _next_rounds(core: CoreState, progress: PeerProgress, *, check: bool) -> Sequence[Round] | None:
     """What to send a peer now, or None.
 
     An empty ballot asks: do you have everything up to here? It travels behind the rounds in flight, so a "no" means

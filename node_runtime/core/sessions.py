@@ -141,7 +141,7 @@ class SessionTable:
 
 
 class IdleSessions:
-    """The last mark of many sessions, each under `key_of` its name.
+    """The last mark of many sessions, each under `entry_key` its name.
 
     The entries are spread over buckets of a few kilobytes by their first bytes, so that a search is one call of
     `bytearray.find`. They are sorted, so the buckets one behind the other are the sessions of a checkpoint.
@@ -155,7 +155,7 @@ class IdleSessions:
 
     def row(self, session: str) -> array[int]:
         """A new row with the session's mark, or an empty one."""
-        key = key_of(session)
+        key = entry_key(session)
         bucket = self._buckets.get(key[:_PREFIX], b"")
         at = bucket.find(key)
         while at > 0 and at % ENTRY_BYTES:
@@ -164,7 +164,7 @@ class IdleSessions:
 
     def store(self, session: str, last: int, index: int) -> None:
         """Set the mark of a session."""
-        entry = key_of(session) + (last << _ROUND_BITS | index).to_bytes(ENTRY_BYTES - _KEY_BYTES, "little")
+        entry = entry_key(session) + (last << _ROUND_BITS | index).to_bytes(ENTRY_BYTES - _KEY_BYTES, "little")
         _put(self._buckets.setdefault(entry[:_PREFIX], bytearray()), entry)
 
     def merged_with(self, older: Iterable[bytes]) -> Iterator[bytearray]:
@@ -178,7 +178,7 @@ class IdleSessions:
             yield merged
 
 
-def key_of(session: str) -> bytes:
+def entry_key(session: str) -> bytes:
     """96 bits that every process computes alike: too many for anybody to find a name with the key of another one's."""
     return blake2b(session.encode(), digest_size=_KEY_BYTES).digest()
 

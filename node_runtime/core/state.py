@@ -15,7 +15,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
-from node_runtime.core.quorum import Tally, reached_by_majority
+from node_runtime.core.quorum import VoteCount, reached_by_majority
 from node_runtime.core.rounds import Gathering, turns_of
 from node_runtime.core.steps import Output
 from node_runtime.core.waits import Waits
@@ -56,8 +56,8 @@ class Candidate:
 
     deadline: int
     since: int
-    votes: Tally | None = None
-    answers: Tally | None = None
+    votes: VoteCount | None = None
+    answers: VoteCount | None = None
     leader: ClassVar[None] = None
 
     @property
@@ -67,7 +67,7 @@ class Candidate:
 
 
 @dataclass(slots=True)
-class Progress:
+class PeerProgress:
     """What the leader knows of one peer. `match` only grows within a term (rule 14).
 
     While `probing`, it is not known where the peer's log agrees with the leader's: the peer is asked about the round before
@@ -188,7 +188,7 @@ class Leader:
 
     leader: NodeId  # this node
     noop: int
-    peers: dict[NodeId, Progress]
+    peers: dict[NodeId, PeerProgress]
     heartbeat: int
     deadline: int  # when it has to have heard a majority
     gathering: Gathering = field(default_factory=Gathering)
@@ -205,7 +205,7 @@ class Leader:
     question: int = 0  # the newest number of `ask`
     under_way: int = 0  # that of the newest heartbeat that carries a question
     change: Change | None = None
-    leaving: dict[NodeId, Progress] = field(default_factory=dict)  # members that are told that they were removed
+    leaving: dict[NodeId, PeerProgress] = field(default_factory=dict)  # members that are told that they were removed
     successor: Successor | None = None
     waits_for: NodeId | None = None  # the successor that was told to stand: it hears nothing until this leader goes on
     lately: deque[int] = field(default_factory=partial(deque, maxlen=4))  # what was decided at the last heartbeats

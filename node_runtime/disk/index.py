@@ -21,7 +21,7 @@ _MAGIC = b"VSI1"  # with the version of the format
 _HEADER = struct.Struct("<4sIQQQQII")  # magic, `Resume`, floor, last, number of entries, number of cuts
 
 
-class Place(NamedTuple):
+class FramePlace(NamedTuple):
     """A frame: its segment's number and its offset there."""
 
     segment: int
@@ -75,10 +75,10 @@ class RoundMap:
         """Whether this is the map for a round."""
         return self.floor < index <= self.last
 
-    def find(self, index: int) -> Place:
+    def find(self, index: int) -> FramePlace:
         """A frame at or before the one that holds the live round `index`, which must exist."""
         at = bisect_right(self._firsts, index) - 1
-        return Place(self._segments[at], self._offsets[at])
+        return FramePlace(self._segments[at], self._offsets[at])
 
     def live_to(self, number: int) -> int:
         """The highest round of frame `number` that no later frame has replaced."""

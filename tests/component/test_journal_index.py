@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 import pytest
 
-from node_runtime.disk.index import Place, RoundMap
+from node_runtime.disk.index import FramePlace, RoundMap
 
 
 class Stored(NamedTuple):
     number: int
     first: int
     last: int
-    place: Place
+    place: FramePlace
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -30,7 +30,7 @@ def test_the_map_agrees_with_a_plain_list(seed: int) -> None:
         size = rng.choice((1000, 20_000, 70_000))
         if after < last:
             known.cut(number, after)
-        frame = Stored(number, after + 1, after + rng.randint(1, 4), Place(1, offset))
+        frame = Stored(number, after + 1, after + rng.randint(1, 4), FramePlace(1, offset))
         last = frame.last
         known.add(frame.first, frame.last, 1, offset, size)
         frames.append(frame)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.core.quorum import Tally, majority, reached_by_majority
+from node_runtime.core.quorum import VoteCount, majority, reached_by_majority
 
 
 @pytest.mark.parametrize(("nodes", "wanted"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4), (9, 5), (64, 33)])
@@ -23,14 +23,14 @@ def test_rule_18_the_highest_index_that_a_majority_has(positions: list[int]) -> 
 
 @given(st.integers(1, 9), st.lists(st.integers(-2, 12)))
 def test_rule_04_votes_are_a_set_of_configured_nodes(nodes: int, voters: list[int]) -> None:
-    tally = Tally(range(nodes))
+    tally = VoteCount(range(nodes))
     for voter in voters:
         tally.add(voter)
     assert tally.won == (len(set(voters) & set(range(nodes))) * 2 > nodes)
 
 
 def test_rule_04_a_double_vote_counts_once() -> None:
-    tally = Tally(range(3))
+    tally = VoteCount(range(3))
     tally.add(1)
     tally.add(1)
     assert not tally.won
@@ -39,7 +39,7 @@ def test_rule_04_a_double_vote_counts_once() -> None:
 
 
 def test_rule_04_the_vote_of_an_unknown_node_does_not_count() -> None:
-    tally = Tally(range(3))
+    tally = VoteCount(range(3))
     tally.add(0)
     tally.add(3)
     assert not tally.won

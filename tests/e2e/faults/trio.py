@@ -57,17 +57,26 @@ class Trio:
         quick = [] if any("signal=" in word for word in strace) else ["--seccomp-bpf"]
         tracer = ["strace", "-f", *quick, "-qq", "-o", str(self.calls), *strace] if strace else []
         peers = {peer: Address("127.0.0.1", self._ports[peer]) for peer in range(3)}
-        told = {
-            "ID": str(node), "BIND": "127.0.0.1", "PORT": str(self._ports[3 + node]), "CLUSTER_PORT": str(self._ports[node]),
-            "PEERS": format_peers(peers), "SHARED_DIR": str(self.shared), "DATA_DIR": str(self.data(node)),
+        environment = {
+            "ID": str(node),
+            "BIND": "127.0.0.1",
+            "PORT": str(self._ports[3 + node]),
+            "CLUSTER_PORT": str(self._ports[node]),
+            "PEERS": format_peers(peers),
+            "SHARED_DIR": str(self.shared),
+            "DATA_DIR": str(self.data(node)),
             "CLUSTER": self._name,
-        }  # fmt: skip
+        }
         if self.outputs:
-            told |= {"SHARED_DIR": str(self.outputs[node].parent), "MARKS_DIR": str(self.shared / "marks"), "FILE": "copies"}
-        told |= (QUICK if node == VICTIM else SLOW) if self._leads else {}
+            environment |= {
+                "SHARED_DIR": str(self.outputs[node].parent),
+                "MARKS_DIR": str(self.shared / "marks"),
+                "FILE": "copies",
+            }
+        environment |= (QUICK if node == VICTIM else SLOW) if self._leads else {}
         with (self.directory / f"out{node}").open("ab") as out, self.errors(node).open("ab") as errors:
             command = [*tracer, sys.executable, "-m", "node_runtime", "node"]
-            self._running[node] = subprocess.Popen(command, cwd=ROOT, env=_environment(told), stdout=out, stderr=errors)
+            self._running[node] = subprocess.Popen(command, cwd=ROOT, env=_environment(environment), stdout=out, stderr=errors)
 
     def errors(self, node: int) -> Path:
         """What a node wrote to stderr."""
@@ -122,24 +131,27 @@ class Trio:
         Raises: AssertionError where not all are acknowledged.
         """
         nodes = format_peers({node: Address("127.0.0.1", self._ports[3 + node]) for node in range(3)})
-        told = {
-            "ID": str(through), "CLUSTER": self._name, "NODES": nodes, "MESSAGES": str(MESSAGES),
+        environment = {
+            "ID": str(through),
+            "CLUSTER": self._name,
+            "NODES": nodes,
+            "MESSAGES": str(MESSAGES),
             "SHARED_DIR": str(self.shared),
-        }  # fmt: skip
+        }
         command = [sys.executable, "-m", "node_runtime", "client"]
-        done = subprocess.run(command, cwd=ROOT, env=_environment(told), capture_output=True, timeout=LIMIT, check=False)
+        done = subprocess.run(command, cwd=ROOT, env=_environment(environment), capture_output=True, timeout=LIMIT, check=False)
         assert done.returncode == 0, done.stdout.decode() + done.stderr.decode()
 
     def agree(self, nodes: Sequence[int] = (0, 1, 2)) -> None:
         """Wait until these nodes have decided the same and all of it is in the file."""
 
         def same() -> bool:
-            told = [self.status(node) for node in nodes]
+            statuses = [self.status(node) for node in nodes]
             outputs = [self.outputs[node] for node in nodes] if self.outputs else [self.shared / "output.txt"]
             sizes = {output.stat().st_size if output.exists() else 0 for output in outputs}
-            return all(said.get("healthy") for said in told) and {(said["decided"], said["written"]) for said in told} == {
-                (told[0]["decided"], size) for size in sizes
-            }
+            return all(status.get("healthy") for status in statuses) and {
+                (status["decided"], status["written"]) for status in statuses
+            } == {(statuses[0]["decided"], size) for size in sizes}
 
         until(same, f"nodes {list(nodes)} agree")
 
@@ -160,12 +172,12 @@ class Trio:
             assert verdicts[rule] is Status.PASS, text_of(report.page)
 
 
-def _environment(told: dict[str, str]) -> dict[str, str]:
-    return {**os.environ, **told, "PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1"}
+def _environment(environment: dict[str, str]) -> dict[str, str]:
+    return {**os.environ, **environment, "PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1"}
 
 
 def _children(pid: int) -> list[int]:
-    found = []
+    pids = []
     for path in Path(f"/proc/{pid}/task").glob("*/children"):
-        found += [int(word) for word in path.read_text().split()]
-    return found
+        pids += [int(word) for word in path.read_text().split()]
+    return pids
