@@ -13,7 +13,7 @@ from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.explain import Explanation
 from votesync_cli.insight.lookup import explain_line, explain_message, explain_round
 from votesync_cli.runs.case import Overrides, open_case
-from votesync_cli.runs.locate import subject_to_show
+from votesync_cli.runs.locate import find_subject
 
 WHAT = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII
@@ -38,8 +38,8 @@ def explain(
     if asked is None:
         hint = "Use 40 for line 40, r12 for round 12, 2:3 for message 3 of client 2."
         raise UsageError(f"{what!r} is not a line, a round or a message.", hint)
-    overrides = Overrides(history, votes)
-    with open_case(common, subject_to_show(common, run, overrides), overrides) as case:
+    overrides = Overrides(history, votes).checked()
+    with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
         recording = case.recording(earlier=True)
     if asked["round"]:
         return explain_round(what, int(asked["round"]), recording, case.lines())

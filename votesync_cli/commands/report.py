@@ -25,7 +25,7 @@ from votesync_cli.project.compose_file import template_file
 from votesync_cli.result import Answer
 from votesync_cli.runs import store
 from votesync_cli.runs.case import PATIENCE, Case, Overrides, open_case
-from votesync_cli.runs.locate import subject_to_show
+from votesync_cli.runs.locate import find_subject
 from votesync_cli.verify.check import check
 from votesync_cli.votes.recording import Recording
 
@@ -52,8 +52,8 @@ def report(
       votesync report
       votesync report --run latest    the last recorded run
     """
-    overrides = Overrides(history, votes)
-    subject = subject_to_show(common, run, overrides)
+    overrides = Overrides(history, votes).checked()
+    subject = find_subject(common, run, needs_votes=votes is None)
     with open_case(common, subject, overrides, patience=PATIENCE) as case:
         model = report_on(case)
     if html is None and markdown is None and not common.json:

@@ -10,7 +10,7 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.engines.context import open_engine, read_or_bare
+from votesync_cli.engines.context import compose_sources, open_engine, read_or_bare
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.jsonlines import json_objects
 from votesync_cli.progress import say
@@ -18,7 +18,7 @@ from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.extent import files_in
 from votesync_cli.runs.gather import Budget
-from votesync_cli.runs.locate import as_directory, runs_of
+from votesync_cli.runs.locate import as_directory, runs_in
 from votesync_cli.runs.logs import lines_of
 from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_text
 from votesync_cli.verbs import Verbs
@@ -44,7 +44,7 @@ RunArgument = Annotated[
 @runs.verb("list")
 def list_runs(common: Common) -> Answer:
     """List the recorded runs."""
-    place = runs_of(common)
+    place = runs_in(compose_sources(common))
     newest = store.latest(place)
     return run_listing(str(place), [Listed.of(run, newest) for run in store.all_runs(place)])
 
@@ -57,7 +57,7 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
       votesync runs show
       votesync runs show 2026-01-31
     """
-    place = runs_of(common)
+    place = runs_in(compose_sources(common))
     record = _named_run(place, run)
     files = tuple((name, status.st_size) for name, status in store.files_of(record.path) if not name.startswith("."))
     settings = store.read_json(record.path / store.SETTINGS)
@@ -107,7 +107,7 @@ def pack(
     """
     from votesync_cli.runs.pack import archive_name, pack_run
 
-    place = runs_of(common)
+    place = runs_in(compose_sources(common))
     record = _named_run(place, run)
     if record.state == "open" and record.path.parent == place:
         say(f"Run {record.name} is in progress. Recording its current state.")
@@ -141,7 +141,7 @@ def prune(
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = age_of(older_than) if older_than is not None else None
-    place = runs_of(common)
+    place = runs_in(compose_sources(common))
     total = len(store.all_runs(place))
     candidates = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:

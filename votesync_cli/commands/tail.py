@@ -27,7 +27,7 @@ from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.case import Case
 from votesync_cli.runs.following import start_of_last_rounds
-from votesync_cli.runs.locate import run_or_project
+from votesync_cli.runs.locate import find_subject
 from votesync_cli.runs.logs import LogFiles
 from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs, read_all
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
@@ -82,9 +82,10 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    project, events = run_or_project(common, run), _events(event or ())
+    project, events = find_subject(common, run), _events(event or ())
     if isinstance(project, Path):
         return _replay(common, Case.recorded(project), node or (), events, since, _last(last, follow=False))
+    assert isinstance(project, ComposeProject)
     keep = _last(last, follow=follow)
     with open_engine(common, project) as engine:
         about = frozenset(project.find_node(name).id for name in node or ())

@@ -18,7 +18,7 @@ from votesync_cli.insight.timeline.svg import svg as as_svg
 from votesync_cli.insight.timeline.verdict import read_verdict
 from votesync_cli.progress import say
 from votesync_cli.runs.case import Overrides, open_case
-from votesync_cli.runs.locate import subject_to_show
+from votesync_cli.runs.locate import find_subject
 from votesync_cli.votes.recording import Recording
 
 MANY = 300  # rounds above which one flat picture is hard to read
@@ -55,8 +55,8 @@ def timeline(
       votesync timeline -n 5               the last five rounds
       votesync timeline --html run.html    a page to zoom and filter
     """
-    overrides = Overrides(history, votes)
-    with open_case(common, subject_to_show(common, run, overrides), overrides) as case:
+    overrides = Overrides(history, votes).checked()
+    with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
         recording = votes_to_draw(case)
     rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
     choice = _choice(recording, rounds, last, clients=clients)

@@ -16,7 +16,7 @@ from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKS
 from votesync_cli.result import Answer
 from votesync_cli.runs.case import PATIENCE, Overrides, open_case
-from votesync_cli.runs.locate import subject_to_verify
+from votesync_cli.runs.locate import find_subject
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.mending import mended
@@ -63,7 +63,7 @@ def verify(
     overrides = Overrides(history, votes, journals)
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
-    subject = subject_to_verify(common, run, target)
+    subject = find_subject(common, run, target, needs_votes=False)
     with open_case(common, subject, overrides, target, PATIENCE) as case:
         case.require_file()
         evidence = case.evidence()

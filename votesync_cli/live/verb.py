@@ -40,7 +40,7 @@ from votesync_cli.progress import say
 from votesync_cli.project.project_files import from_here
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.case import open_case
-from votesync_cli.runs.locate import run_or_project
+from votesync_cli.runs.locate import find_subject
 
 PORT = 8765
 TRIED = 20  # ports, if others use the first ones
@@ -86,7 +86,7 @@ def live(
 
 def recorded_page(common: Common, run: Path) -> str:
     """The page of a recorded run. Raises: VotesyncError."""
-    with open_case(common, run_or_project(common, run)) as case:
+    with open_case(common, find_subject(common, run)) as case:
         recording, verdict = votes_to_draw(case), case.saved_verdict()
     return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
 

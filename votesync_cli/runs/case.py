@@ -18,7 +18,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_elsewhere, open_engine
 from votesync_cli.engines.polling import POLL
-from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import HISTORY, from_here
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
@@ -40,6 +40,12 @@ class Overrides(NamedTuple):
     history: Path | None = None
     votes: Path | None = None
     journals: Path | None = None
+
+    def checked(self) -> Overrides:
+        """The same. Raises: UsageError for evidence that does not exist."""
+        if missing := [path for path in self if path and not path.exists()]:
+            raise UsageError(f"{missing[0]} does not exist.", "Name an existing file or directory.")
+        return self
 
 
 class LooseFile(NamedTuple):
@@ -82,11 +88,11 @@ class Case:
     title: str
     file: Path
     size: int  # how much of the file the other evidence covers
-    histories: Sequence[Path]
+    history: Path  # a directory of histories, or one of them
     history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
     overrides: Overrides
-    logs: LogFiles | ClusterLogs
-    journals: Sequence[Path]  # the nodes' data directories
+    logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
+    journals: Sequence[Path] = ()  # the nodes' data directories
     earlier: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
@@ -98,33 +104,37 @@ class Case:
 
     # --- finding the evidence ---
 
+    def __post_init__(self) -> None:
+        if self.overrides.votes:
+            self.logs, self.earlier = LogFiles.at(self.overrides.votes), ()
+        if self.overrides.journals:
+            self.journals = journal_dirs(self.overrides.journals)
+
     @classmethod
     def named(cls, title: str, file: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
-        """Any file, with the histories next to it and the evidence that was named."""
-        sizes = {path: file_size(path) for path in files_in(overrides.history or file.parent / HISTORY, "*.jsonl")}
-        logs = LogFiles.at(overrides.votes) if overrides.votes else LogFiles()
-        journals = journal_dirs(overrides.journals) if overrides.journals else []
-        return cls(title, file, file_size(file), list(sizes), sizes, overrides, logs, journals)
+        """Any file, with the histories next to it."""
+        history = overrides.history or file.parent / HISTORY
+        sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
+        return cls(title, file, file_size(file), history, sizes, overrides)
 
     @classmethod
     def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
         """A recorded run, or a directory that somebody put together in the same way."""
-        shared = directory / "shared_data" if (directory / "shared_data").is_dir() else directory
-        votes = directory / store.VOTES if (directory / store.VOTES).is_dir() else directory
-        case = cls.named(directory.resolve().name, shared / OUTPUT, overrides)
-        case.directory, case.run, case.history_sizes = directory, store.read_run(directory), None
-        if not overrides.votes:
-            case.logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
-            case.earlier = store.before(case.run) if case.run else ()
-        if not overrides.journals and (directory / store.JOURNALS).is_dir():
-            case.journals = journal_dirs(directory / store.JOURNALS)
-        if run := case.run:
+        run = store.read_run(directory)
+        earlier = store.before(run) if run else ()
+        shared, votes = (
+            directory / name if (directory / name).is_dir() else directory for name in ("shared_data", store.VOTES)
+        )
+        file, history = shared / OUTPUT, overrides.history or shared / HISTORY
+        logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
+        journals = journal_dirs(directory / store.JOURNALS) if (directory / store.JOURNALS).is_dir() else ()
+        case = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, journals, earlier)
+        case.run, case.directory = run, directory
+        if run:
             case.size = case.size if run.size is None else min(case.size, run.size)
             if run.histories and not overrides.history:
-                case.history_sizes = {shared / HISTORY / name: size for name, size in run.histories.items()}
-            case.copies = {
-                node: own if (own := store.copy_path(directory, node)).exists() else case.file for node in run.copies
-            }
+                case.history_sizes = {history / name: size for name, size in run.histories.items()}
+            case.copies = {node: own if (own := store.copy_path(directory, node)).exists() else file for node in run.copies}
             case.copy_sizes = run.copies
             case.notes = [f"Not recorded: {what}." for what in run.missing]
         return case
@@ -141,13 +151,12 @@ class Case:
         """A project as it is now; without an engine, only its files. For `file` and `patience`, see `measure_extent`."""
         history = overrides.history or project.shared_dir / HISTORY
         extent = measure_extent(project, engine, history, file, patience)
-        case = cls.named(project.name, file or from_here(extent.file), overrides._replace(history=history))
-        case.size, case.history_sizes, case.problems = extent.size, extent.histories, list(extent.problems)
-        case.overrides, case.run, case.is_live = overrides, store.current(project), True
-        case.copies = project.outputs if project.has_copies else {}
         data = [node.data_dir for node in project.nodes if node.data_dir is not None]
-        if not overrides.journals and any(os.path.exists(path / JOURNAL_DIR) for path in data):
-            case.journals = data
+        journals = data if any(os.path.exists(path / JOURNAL_DIR) for path in data) else ()
+        file = file or from_here(extent.file)
+        case = cls(project.name, file, extent.size, history, extent.histories, overrides, journals=journals, is_live=True)
+        case.run, case.problems = store.current(project), list(extent.problems)
+        case.copies = project.outputs if project.has_copies else {}
         if engine is not None and not overrides.votes:
             case._find_cluster_logs(project, engine)
         return case
@@ -186,7 +195,8 @@ class Case:
                 raise
             votes = VoteBook()
             notes.append(f"No vote logs: {error.message}")
-        histories = read_histories(self.histories, self.history_sizes) if self.histories else None
+        paths = files_in(self.history, "*.jsonl")
+        histories = read_histories(paths, self.history_sizes) if paths else None
         return Evidence(histories, votes if votes.events else None, self.journals, tuple(notes), self.copies, self.copy_sizes)
 
     def _vote_book(self, notes: list[str], keep_logs: bool) -> VoteBook:
@@ -221,7 +231,7 @@ class Case:
         for problem in self.problems:
             say(problem)
         logs = [self._earlier_lines() if earlier else (), self._vote_lines(since)]
-        recording = read_recording(logs, map(lines_of, self.histories if clients else ()))
+        recording = read_recording(logs, map(lines_of, files_in(self.history, "*.jsonl") if clients else ()))
         if not self.overrides.votes:  # other logs may be those of another run
             recording.paused = pauses(self.deeds(), recording.base, recording.events[-1].t if recording.events else 0)
         return recording
