@@ -39,7 +39,7 @@ class Lesson:
             if len(seats) < len(DEMO_SEATS):
                 raise CommandFailed("A lesson needs three running nodes at least.", "Click on Heal first.")
             steps = [step.seated(seats) for step in DEMOS[name].steps]
-            self._steps, self._number = [*(step for step in steps if shutil.which(_program(step)) or _is_ours(step)), PROOF], 0
+            self._steps, self._number = [*filter(_can_run, steps), PROOF], 0
             self._show("ready")
         elif op == "do" and state == "ready":
             self._show("running")
@@ -58,18 +58,15 @@ class Lesson:
         self._tell(self.shown)
 
 
-def _program(step: DemoStep) -> str:
-    return shlex.split(step.command)[0]
-
-
-def _is_ours(step: DemoStep) -> bool:
-    return _program(step) == "votesync"
+def _can_run(step: DemoStep) -> bool:
+    program = shlex.split(step.command)[0]
+    return program == "votesync" or shutil.which(program) is not None
 
 
 def _done(common: Common, step: DemoStep) -> str:
     """Run a step; returns the end of what it printed."""
     words = shlex.split(step.command)
-    done = command.run_verb(common, words[1:]) if _is_ours(step) else command.run_program(common, words)
+    done = command.run_verb(common, words[1:]) if words[0] == "votesync" else command.run_program(common, words)
     return (done.stdout + done.stderr).strip()[-MOST_OUTPUT:]
 
 

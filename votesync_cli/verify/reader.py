@@ -166,7 +166,7 @@ class _Scanner:
         self.offset = 0
         self.round_line = 0  # the first line of the open round, 0 where none is open
         self._header: tuple[int, bytes, bytes] | None = None  # line, node, whole line
-        self._batch = BlockBatch(0, 0, [], [], [], [], [], plain=False)
+        self._batch = BlockBatch(0, 0, [], [], [], [], [b""], plain=False)
 
     def take(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
@@ -222,8 +222,7 @@ class _Scanner:
     def _flush(self) -> Iterator[BlockBatch]:
         batch = self._batch
         if batch.nodes or batch.ends:
-            batch.gaps.extend([b""] * (len(batch.nodes) + 1 - len(batch.gaps)))
-            self._batch = BlockBatch(0, 0, [], [], [], [], [], plain=False)
+            self._batch = BlockBatch(0, 0, [], [], [], [], [b""], plain=False)
             yield batch
 
     def _take_line(self, line: bytes) -> Iterator[Malformed]:
@@ -256,10 +255,8 @@ class _Scanner:
             yield Malformed(self.line, line[:200], "not a block and not a separator")
 
     def _close(self, end: int) -> None:
-        batch = self._batch
-        batch.gaps.extend([b""] * (len(batch.nodes) - len(batch.gaps)))
-        batch.gaps.append(SEPARATOR)
-        batch.ends.append((self.line, end))
+        self._batch.gaps[-1] = SEPARATOR
+        self._batch.ends.append((self.line, end))
         self.round_line = 0
 
     def _take_block(self, body: bytes) -> Iterator[Malformed]:
@@ -272,7 +269,7 @@ class _Scanner:
         self.round_line = self.round_line or line
         session, time, text = _columns(body)
         batch = self._batch
-        batch.gaps.extend([b""] * (len(batch.nodes) + 1 - len(batch.gaps)))
+        batch.gaps.append(b"")
         batch.nodes.append(node)
         batch.sessions.append(session)
         batch.times.append(time)

@@ -9,6 +9,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -148,10 +150,15 @@ def test_guests_watch_and_write_but_break_nothing(open_page: Open, server: dict[
     page.fill("#text", "From the last row")
     page.press("#text", "Enter")
     expect(page.locator("#entries .mine", has_text="From the last row")).to_be_visible(timeout=PATIENCE)
-    status = page.evaluate(
-        'fetch(\'act\', { method: \'POST\', body: \'{"verb": "kill", "words": ["leader"]}\' }).then((answer) => answer.status)'
-    )
-    assert status == 403
+    assert page.request.post(f"{page.url}act", data={"verb": "kill", "words": ["leader"]}).status == 403
+
+
+@pytest.mark.parametrize(("path", "body", "code"), [("act", "[]", 400), ("act", '{"verb": "x"}', 409), ("messages", "{}", 400)])
+def test_a_refusal_has_a_sentence_for_the_page(server, path, body, code):
+    url, _, key = server["url"].partition("#key=")
+    with pytest.raises(HTTPError) as refusal:
+        urlopen(Request(url + path, body.encode(), {"X-Votesync-Key": key}))
+    assert (refusal.value.code, json.load(refusal.value)["text"][-1]) == (code, ".")
 
 
 @pytest.mark.long

@@ -153,30 +153,27 @@ class OrderReader:
 
     histories: Histories | None
     sends: Mapping[bytes, array[int]] = field(default_factory=dict)
-    names: list[str] = field(default_factory=list)
     order: array[int] = field(default_factory=lambda: array("i"))
     sent: array[int] = field(default_factory=lambda: array("q"))
     unplaced: int = 0
-    _seen: dict[bytes, list[int]] = field(default_factory=dict)  # session -> its index, its blocks so far
+    _clients: dict[bytes, int] = field(default_factory=dict)  # the numbers of the sessions in `order`
+    _blocks: Counter[bytes] = field(default_factory=Counter)
 
     def feed(self, batch: BlockBatch) -> None:
         """Add blocks."""
         for session, time, text in zip(batch.sessions, batch.times, batch.texts, strict=True):
-            counters = self._seen.get(session)
-            if counters is None:
-                counters = self._seen[session] = [len(self.names), 0]
-                self.names.append(session.decode(errors="replace"))
-            counters[1] += 1
-            t = self._sent(session, counters[1], time, text)
+            client = self._clients.setdefault(session, len(self._clients))
+            self._blocks[session] += 1
+            t = self._sent(session, self._blocks[session], time, text)
             if t is None:
                 self.unplaced += 1
             else:
-                self.order.append(counters[0])
+                self.order.append(client)
                 self.sent.append(t)
 
     def result(self) -> Overtaking:
         """The measurement."""
-        return overtaking(self.order, self.sent, self.names, self.unplaced)
+        return overtaking(self.order, self.sent, [name.decode(errors="replace") for name in self._clients], self.unplaced)
 
     def _sent(self, session: bytes, number: int, time: bytes, text: bytes) -> int | None:
         if self.histories is None:
