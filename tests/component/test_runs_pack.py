@@ -20,7 +20,7 @@ from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, copy, copy_journal
 from votesync_cli.runs.pack import archive_name, pack_run, unpacked
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
+from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 
@@ -98,7 +98,7 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 
     blocks = [native_block(node, str(node), 5, f"Container {'#' * 56}") for node in range(3)]
     data = render_round(blocks) + render_round(blocks[:1]) + blocks[0]
-    count = Tally([BLOCK_START, ROUND_END])
+    count = LineCounter([BLOCK_START, ROUND_END])
     for place in range(0, len(data), step):
         count.feed(data[place : place + step])
     assert count.counts == {BLOCK_START: 5, ROUND_END: 2}

@@ -12,7 +12,7 @@ from node_runtime.protocol.messages import MAX_MESSAGE
 from votesync_cli.errors import CommandFailed, check_range
 from votesync_cli.jsonlines import json_object
 from votesync_cli.result import Answer, Part, Table
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
+from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
 from votesync_cli.votes.text import duration, round_numbers
 
 ROWS = 14  # of the histogram, at most
@@ -51,7 +51,7 @@ class LoadPlan:
         return [*command, "--size", str(self.size), "--for", f"{self.seconds:g}"]
 
 
-class FileMeter(Tally):
+class FileMeter(LineCounter):
     """Measures how fast blocks and rounds are appended to the shared file, without disturbing the nodes."""
 
     def __init__(self, nodes: Sequence[int]) -> None:

@@ -15,13 +15,13 @@ from votesync_cli.live import command
 
 MOST_OUTPUT = 1500  # characters
 
-Standing = Callable[[], tuple[list[int], int]]  # the nodes that run, and the one that leads
+AskRoles = Callable[[], tuple[list[int], int]]  # the nodes that run, and the one that leads
 
 
 class Lesson:
     """One lesson at a time; `tell` gets what everybody sees, None at the end."""
 
-    def __init__(self, common: Common, standing: Standing, tell: Callable[[dict[str, Any] | None], None]) -> None:
+    def __init__(self, common: Common, standing: AskRoles, tell: Callable[[dict[str, Any] | None], None]) -> None:
         self._common, self._standing, self._tell = common, standing, tell
         self._steps: Sequence[DemoStep] = ()
         self._number = 0

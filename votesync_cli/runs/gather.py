@@ -22,7 +22,7 @@ from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, Tally
+from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
 
 MOST_BYTES = 1024 * 1024 * 1024  # that one run keeps
 MOST_SECONDS = 15.0  # limit for gathering, so that `down` is not delayed
@@ -90,7 +90,7 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     _copy_journals(project, stage, budget)
     budget.bytes += reserved
     budget.deadline = max(budget.deadline, time.monotonic() + _LAST_SECONDS)
-    count = Tally([BLOCK_START, ROUND_END])
+    count = LineCounter([BLOCK_START, ROUND_END])
     is_copied = output is not None and output.is_file() and copy(output, stage / OUTPUT, budget, what=OUTPUT, count=count)
     return replace(
         run,
@@ -141,7 +141,7 @@ def _length_in(path: Path, file: Path) -> int | None:
     return size
 
 
-def copy(source: Path, target: Path, budget: Budget, *, what: str, count: Tally | None = None) -> bool:
+def copy(source: Path, target: Path, budget: Budget, *, what: str, count: LineCounter | None = None) -> bool:
     """Copy a regular file up to its current size, though it may grow meanwhile; returns whether it was copied.
 
     Raises: OSError.

@@ -100,7 +100,7 @@ def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
     return None
 
 
-class Tally:
+class LineCounter:
     """Counts how often lines begin with some patterns, in a shared file that is fed in pieces. Much faster than parsing."""
 
     def __init__(self, patterns: Iterable[bytes]) -> None:
