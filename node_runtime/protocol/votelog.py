@@ -67,7 +67,7 @@ def decode(line: bytes | str) -> Event | None:
         event = json.loads(line)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(event, dict) or event.get("event") not in EVENTS:
+    if not isinstance(event, dict) or not isinstance(event.get("event"), str) or event["event"] not in EVENTS:
         return None
     if not isinstance(event.get("node"), int) or not isinstance(event.get("ts"), int | float):
         return None

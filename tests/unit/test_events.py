@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import pytest
 from msgspec.structs import fields
 
+from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import EVENTS
 from votesync_cli.votes.events import TYPES, Event, Gathered, Happening, LogReader, PeerDown, Position, TurnRow, TurnView
 from votesync_cli.votes.faults import FaultRule
@@ -92,3 +93,8 @@ def test_times_are_correct_while_a_nodes_clock_is_skewed() -> None:
     reader = LogReader()
     times = [event.ts for event in map(reader.read, log) if event is not None]
     assert times == [100.0, 101.0, 102.0, 103.0, 103.5, 104.0, 106.0, 107.0, 108.0]
+
+
+@pytest.mark.parametrize("name", ["[]", "{}", "null", "7"])
+def test_a_line_whose_event_is_no_name_is_no_event(name):
+    assert votelog.decode(f'{{"event":{name},"node":0,"ts":1}}') is None
