@@ -128,6 +128,17 @@ def sync_names(handle: int) -> None:
             raise
 
 
+def sync_path(path: os.PathLike[str]) -> None:
+    """Return when a file, or the names in a directory, are on the disk, as far as the system offers that."""
+    if not IS_POSIX and os.path.isdir(path):
+        return
+    handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
+    try:
+        sync_names(handle)
+    finally:
+        os.close(handle)
+
+
 def _sync(handle: int) -> None:
     """fsync; that of macOS leaves everything in the drive's own memory, where a power failure loses it."""
     if IS_POSIX:

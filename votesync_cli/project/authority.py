@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from node_runtime import platform
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import NODE_NAME, key_of, monitoring_token, uri_of
 from votesync_cli.errors import importing
@@ -161,13 +162,15 @@ def _store(path: Path, files: Mapping[str, bytes]) -> None:
         for name, data in files.items():
             with open(os.open(draft / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
                 file.write(data)
-                os.fsync(file.fileno())
+            platform.sync_path(draft / name)
             give(draft / name)
+        platform.sync_path(draft)
         try:
             draft.rename(path)
         except OSError:
             if not path.exists():  # else another `up` was quicker
                 raise
+        platform.sync_path(path.parent)
     except OSError as error:
         raise unusable(path, error) from None
     finally:

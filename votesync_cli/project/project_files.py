@@ -104,7 +104,7 @@ def using(path: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """A name to write a file under; when the block succeeds, that file replaces `path` atomically.
+    """A name to write a file under; when the block succeeds, that file replaces `path`, atomically and durably.
 
     Raises: EnvironmentFault.
     """
@@ -114,7 +114,10 @@ def replacing(path: Path) -> Iterator[Path]:
         with using(path):
             yield draft
             give(draft)
+            platform.sync_path(draft)
             draft.replace(path)
+            with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
+                platform.sync_path(path.parent)
     finally:
         with contextlib.suppress(OSError):
             draft.unlink()
@@ -303,6 +306,9 @@ def remove_journals(project: ComposeProject) -> list[str]:
     """
     inside = project.state_dir.resolve()
     removed = [path for path in _data_dirs(project).values() if path.exists() and inside in path.resolve().parents]
+    for output in filter(Path.is_file, {project.output, *project.outputs.values()} if removed else ()):
+        with using(output):
+            platform.sync_path(output)  # nodes that were killed have not, and nothing could restore it any more
     for path in removed:
         with using(path):
             shutil.rmtree(path)

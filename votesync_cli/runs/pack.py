@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from node_runtime.platform import sync_path
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.project.project_files import give
 from votesync_cli.runs import store
@@ -58,6 +59,7 @@ def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
         with draft.open("xb") as out:
             files, left_out = _write(run, out)
         give(draft)
+        sync_path(draft)
         with draft.open("rb") as stream:
             digest = hashlib.file_digest(stream, "sha256").hexdigest()
         size = draft.stat().st_size

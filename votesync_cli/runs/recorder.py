@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
+from node_runtime.platform import sync_path
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed
@@ -192,6 +193,7 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
             _keep_longer_logs(run.path, stage)
             for path in (stage, *stage.rglob("*")):
                 project_files.give(path)
+                sync_path(path)
             _put_in_place(run, stage)
         finally:
             shutil.rmtree(stage, ignore_errors=True)

@@ -20,6 +20,8 @@ from votesync_cli.verify.rules_votes import VotesJudge
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteBook
 
+POWER_CUT = "The file has zero bytes. If a power cut left them, `votesync up` restores it from the journals."
+
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
@@ -75,7 +77,7 @@ def check(
         sessions=sessions.sessions,
         seconds=time.monotonic() - started,
         verdicts=tuple(verdicts.values()),
-        notes=evidence.notes,
+        notes=(*evidence.notes, POWER_CUT) if framing.has_zeros and evidence.journals else evidence.notes,
     )
 
 

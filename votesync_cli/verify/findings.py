@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import BinaryIO, NamedTuple
@@ -66,6 +67,7 @@ def line_at(file: BinaryIO, offset: int, source: str = "") -> Place:
 
 def text_of(data: bytes) -> str:
     """Bytes of the file in readable form: anything not UTF-8 or not printable is escaped, and long texts are shortened."""
+    data = re.sub(rb"\0{8,}", b"<zero bytes>", data)
     text = data[:2000].decode(errors="backslashreplace")
     shown = text if text.isprintable() else "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)
     return shown if len(data) <= 2000 else f"{shown}…"

@@ -28,6 +28,7 @@ class Framing:
         self.blocks = 0
         self.rounds = 0
         self.unread = 0
+        self.has_zeros = False
         self._last: BlockBatch | None = None
 
     def feed(self, batch: BlockBatch) -> None:
@@ -40,6 +41,7 @@ class Framing:
 
     def fault(self, fault: Malformed) -> None:
         """Count bytes that belong to no block."""
+        self.has_zeros |= b"\0" in fault.text
         self.findings.add(f"line {fault.line}: {fault.what}", Place(fault.line, text_of(fault.text)), count=fault.count)
 
     def finish(self) -> Judged:
@@ -57,6 +59,7 @@ class Framing:
                 "complete", "the last round is still being written", findings, "a file that is no longer being written"
             )
         if end.torn is not None:
+            self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
             findings.add(what, Place(end.torn_line, text_of(end.torn)))
         elif end.open_line and self._last:
