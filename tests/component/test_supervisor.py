@@ -352,3 +352,16 @@ def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin: Begin, tm
         log.write_bytes(b"one\nanother life, which is longer than what was here before\n")
         sync_log(link, tmp_path / "logs", "toy")
         assert copy.read_bytes() == log.read_bytes()
+
+
+@pytest.mark.parametrize("state", ["dead", "running"])
+def test_a_marked_node_has_lost_its_journal_unless_it_has_just_been_started(begin, project, state):
+    engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
+
+    def marks(project):
+        if state == "running":  # between the look at its supervisor and that at the marks
+            engine.supervisors.ask(project, "cluster_sync_1", "start")
+        return {"cluster_sync_1"}
+
+    manager.marks = marks
+    assert [service.state for service in engine.observe(project)] == [state]

@@ -239,7 +239,8 @@ class SwarmEngine(Engine):
                     about = link.ask("look").header
                     state = str(about["state"])
                     if state == "created" and service.role == "node" and self.seats.has_begun(project, service.service):
-                        state, problem = "dead", f"{JOURNAL_LOST}."
+                        about = link.ask("look").header  # its first start may have ended meanwhile
+                        state, problem = ("dead", f"{JOURNAL_LOST}.") if about["state"] == "created" else (about["state"], "")
                     if service.role == "node" and state == "running":
                         health = "unhealthy"
                         answer = link.ask("admin", timeout=2.0, request={"op": "health"}).header["answer"]
