@@ -17,6 +17,7 @@ from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.commands.chaos import refuse_half
 from votesync_cli.errors import CommandFailed, Interrupted
+from votesync_cli.progress import redirect_progress
 from votesync_cli.project.compose_file import ComposeProject
 
 
@@ -142,17 +143,9 @@ def test_a_node_that_joined_during_the_run_may_leave_again(project: ComposeProje
 
 def test_a_failed_restart_of_a_node_is_retried_and_reported(project: ComposeProject) -> None:
     chaos, engine = run(project, step(1, "kill", "one"))
-    attempts = iter([CommandFailed("Its port was taken.", "Wait."), None])
-
-    class Stubborn(dict[str, BaseException]):
-        def __contains__(self, call: object) -> bool:
-            return call == "start cluster_sync_5" and next(attempts, None) is not None
-
-        def __missing__(self, call: str) -> BaseException:
-            return CommandFailed("Its port was taken.", "Wait.")
-
-    engine.faults = Stubborn()
-    chaos.carry_out()
+    engine.faults["start cluster_sync_5"] = CommandFailed("Its port was taken.", "Wait.")
+    with redirect_progress(lambda line: "could not be started: Its port was taken." in line and engine.faults.clear()):
+        chaos.carry_out()
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5", "start cluster_sync_5"]
     assert chaos.not_started == {}
     assert all_run(engine)

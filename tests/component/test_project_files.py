@@ -11,6 +11,7 @@ from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
 from node_runtime.disk.shared_file import MARK_DIR, OUTPUT_NAME, REPLACED
 from node_runtime.disk.term_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
+from tests.cli import python
 from tests.projects import generated
 from votesync_cli.actions.draft import drafted
 from votesync_cli.common import Common
@@ -276,7 +277,7 @@ def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
     )
     tmp_path.chmod(0o755)
     (tmp_path / "lock").touch(0o644)
-    assert subprocess.run([sys.executable, "-c", code, str(tmp_path)], check=True, capture_output=True).stdout == b"held\n"
+    assert python("-c", code, tmp_path).stdout == "held\n"
 
 
 def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, progress):

@@ -3,13 +3,12 @@
 import time
 from dataclasses import replace
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.projects import generated
-from tests.unit.test_membership import WANTED, members
+from tests.unit.test_membership import members
 from votesync_cli.engines import membership
 from votesync_cli.engines.membership import converge
 from votesync_cli.engines.rollout import Rollout
@@ -18,9 +17,7 @@ from votesync_cli.errors import CommandFailed
 
 def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch, tmp_path):
     project = generated(tmp_path, nodes=4, first=3)
-    engine = MemoryEngine()
-    for node in (*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)):
-        engine.create(project, node)
+    engine = MemoryEngine(project, [*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)])
     run = Rollout(engine, project, time.monotonic() + 60)
     engine.kill(project, "cluster_sync_5")
     run.check_alive("node")  # that one is to go anyway
@@ -30,12 +27,9 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
         converge(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
 
 
-def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch):
+def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch, tmp_path):
     seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
     monkeypatch.setattr(membership, "_members", lambda *_: next(seen))
     monkeypatch.setattr(membership, "_ask", lambda *_: "")
-    engine = None
-    nodes = [SimpleNamespace(id=node, name=f"node_{node}", environment={}) for node in WANTED]
-    project = SimpleNamespace(nodes=nodes, is_secured=False)
-    converge(engine, project, time.monotonic() + 60, retired.append, lost=[2])
+    converge(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
     assert retired == [2]

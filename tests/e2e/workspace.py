@@ -4,13 +4,10 @@ import json
 import os
 import subprocess
 import sys
-from pathlib import Path
 
-from tests.cli import votesync
+from tests.cli import ROOT, votesync
 from votesync_cli.project.compose_file import load
 from votesync_cli.project.sources import find
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 class Workspace:

@@ -3,17 +3,15 @@
 import errno
 import re
 import shlex
-from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from tests.cli import ROOT
 from votesync_cli.app import VERBS, app, load_verb, suggest_verb
 from votesync_cli.common import Common
 from votesync_cli.errors import TimedOut, UsageError
 from votesync_cli.verbs import Verbs
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize("verb", VERBS)

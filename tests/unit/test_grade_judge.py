@@ -21,7 +21,7 @@ def broken(run, promise):
     return shown
 
 
-def told(shown):
+def lines_of(shown):
     return [f"{kind}: {text}" for kind, text in shown.lines]
 
 
@@ -42,7 +42,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
     faults = (TrialFault("kill", "Killed node 0", SECOND // 20), TrialFault("kill", "Killed node 1", 5 * SECOND))
     shown = broken(replace(run, faults=faults), named.LOSS)
     assert "acknowledged but is not in the file" in shown.what
-    assert told(shown) == [
+    assert lines_of(shown) == [
         'sent: 0.00 s  client c0 to node 0, message 1: "1", time 1001',
         "fault: 0.05 s  Killed node 0",
         "answered: 0.10 s  node 0 says that message 1 is in the file",
@@ -53,7 +53,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
 def test_a_second_copy_is_shown_with_both_places(tmp_path):
     twice = again(FIRST, 0.05, node=1)
     shown = broken(trial(tmp_path, GOOD + block(FIRST, node=1), twice, SECOND_ONE), named.DOUBLE)
-    assert [line for line in told(shown) if line.startswith("line")] == [
+    assert [line for line in lines_of(shown) if line.startswith("line")] == [
         "line 1: Container 0 ",
         "line 2: Mensagem: client c0 time: 1001 - message: 1",
         "line 7: Container 1 ",
@@ -68,7 +68,7 @@ def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing
 def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
     shown = broken(trial(tmp_path, b"Container 0 \nMensagem: 1\n" + b"#" * 56 + b"\n", FIRST), named.ORDER)
     assert "`client <session> time: <time> - message: <text>`" in shown.what
-    assert told(shown)[-1] == "line 2: Mensagem: 1"
+    assert lines_of(shown)[-1] == "line 2: Mensagem: 1"
 
 
 def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
@@ -85,7 +85,7 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path)
         awaited=(Awaited(named.MINORITY, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
     )
     assert broken(run, named.MINORITY).what == "message 1 of client c0 got no answer within 10 s"
-    assert told(broken(run, named.MINORITY))[-1] == "line 2: Mensagem: client c0 time: 1001 - message: 1"
+    assert lines_of(broken(run, named.MINORITY))[-1] == "line 2: Mensagem: client c0 time: 1001 - message: 1"
     assert grades(run)[named.ANSWERED] is Grade.UNTRIED
 
 
@@ -101,7 +101,7 @@ def test_what_a_node_answered_instead_is_shown(tmp_path):
     strange = replace(sent("c0", 1, 0.0), replies=((SECOND, 0, '{"ok": true}'),))
     run = replace(trial(tmp_path, b"", strange), awaited=(Awaited(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),))
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was not acknowledged"
-    assert 'answered: 1.00 s  node 0: {"ok": true}' in told(broken(run, named.ANSWERED))
+    assert 'answered: 1.00 s  node 0: {"ok": true}' in lines_of(broken(run, named.ANSWERED))
 
 
 def test_a_fault_that_hit_nothing_proves_nothing(tmp_path):
@@ -115,10 +115,10 @@ def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
     sight = Sight(named.LOSS, "message 1 of client c0 was answered before it was in the file", ("c0", 1))
     shown = broken(replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), sights=(sight,)), named.LOSS)
     assert shown.what == sight.what
-    assert any(line.startswith("answered: 0.10 s") for line in told(shown))
+    assert any(line.startswith("answered: 0.10 s") for line in lines_of(shown))
 
 
 def test_nodes_that_do_not_start_answer_nobody():
     run = Trial("one-client", 1, problem="Node 0 ended with exit code 1", log=("NameError: name 'sys' is not defined",))
-    assert told(broken(run, named.ANSWERED)) == ["log: NameError: name 'sys' is not defined"]
+    assert lines_of(broken(run, named.ANSWERED)) == ["log: NameError: name 'sys' is not defined"]
     assert set(grades(run).values()) == {Grade.BROKEN, Grade.UNTRIED}

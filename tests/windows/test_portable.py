@@ -4,9 +4,9 @@ import ast
 import subprocess
 import sys
 from fnmatch import fnmatch
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.cli import ROOT
+
 MODULES = {"fcntl", "grp", "pty", "pwd", "resource", "syslog", "termios", "tty"}
 NAMES = {  # what these modules have on POSIX only
     "os": """O_CLOEXEC O_DIRECTORY O_NOFOLLOW O_NONBLOCK SEEK_DATA SEEK_HOLE WNOHANG chown fchown fork getegid geteuid getgid

@@ -1,12 +1,12 @@
 """A real cluster on the local engine: controlled through the command line, observed from outside, verified from its files."""
 
 import json
-import os
 import re
 import sys
 import threading
 from collections import defaultdict
-from pathlib import Path
+
+import psutil
 
 from node_runtime.client.history import read_events
 from node_runtime.net import control
@@ -20,7 +20,6 @@ from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
 from votesync_cli.views.page import text as text_of
 
-ROOT = Path(__file__).resolve().parents[3]
 _BLOCK = re.compile(rb"Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: (\d+)\n")
 
 
@@ -173,8 +172,8 @@ class Cluster(Workspace):
 
 def processes_of(directory):
     """The pids of all that the local engine runs for the projects below a directory, as /proc knows them."""
-    mark = f"VOTESYNC_LOCAL={directory.resolve()}/".encode()
-    return [pid for pid in map(int, filter(str.isdigit, os.listdir("/proc"))) if mark in _environ(pid)]
+    marks = ((one.pid, (one.info["environ"] or {}).get("VOTESYNC_LOCAL", "")) for one in psutil.process_iter(["environ"]))
+    return [pid for pid, mark in marks if mark.startswith(f"{directory.resolve()}/")]
 
 
 def use_own_ports(file):
@@ -226,15 +225,6 @@ def _is_served(history, size):
         events = list(read_events(lines))
     invoked = {event["seq"] for event in events if event["event"] == "invoke"}
     return any(event["seq"] in invoked for event in events if event["event"] == "ok")
-
-
-def _environ(pid):
-    try:
-        if Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in {b"Z", b"X"}:
-            return b""
-        return Path(f"/proc/{pid}/environ").read_bytes()
-    except OSError:
-        return b""
 
 
 def end(process, number):

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli import python
-from tests.e2e.local.cluster import ROOT, Cluster, processes_of
+from tests.cli import ROOT, python
+from tests.e2e.local.cluster import Cluster, processes_of
 from tests.waiting import LIMIT, until
 from votesync_cli.lab.demo.process import Command
 from votesync_cli.lab.demo.scenarios import DEMOS

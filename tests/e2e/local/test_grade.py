@@ -2,13 +2,11 @@
 
 import json
 import shlex
-from pathlib import Path
 
 import pytest
 
-from tests.cli import votesync
+from tests.cli import ROOT, votesync
 
-ROOT = Path(__file__).resolve().parents[3]
 NAIVE = shlex.join(["python", f"{ROOT}/examples/nodes/naive.py"])
 
 

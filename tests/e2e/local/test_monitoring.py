@@ -5,7 +5,7 @@ import re
 
 import yaml
 
-from tests.e2e.local.cluster import ROOT
+from tests.cli import ROOT
 from tests.waiting import until
 
 PAGE = (ROOT / "docs" / "MONITORING.md").read_text("utf-8")
