@@ -127,3 +127,16 @@ def test_keys_that_a_copy_made_readable_for_others_are_guarded_again(tmp_path):
         path.chmod(0o755 if path.is_dir() else 0o644)  # as git, archives and some copies leave them
     open_authority(tmp_path, "lab")
     assert [path.name for path in (tmp_path / "tls").rglob("*") if path.stat().st_mode & 0o077] == []
+
+
+def test_a_directory_that_another_thread_renames_meanwhile_is_no_error(authority, tmp_path, monkeypatch):
+    (draft := tmp_path / "tls" / ".monitoring.0123.new").mkdir()
+    scandir = os.scandir
+
+    def too_late(path):
+        if Path(path) == draft:
+            draft.rmdir()
+        return scandir(path)
+
+    monkeypatch.setattr(os, "scandir", too_late)
+    assert open_authority(tmp_path, "lab").ca == authority.ca

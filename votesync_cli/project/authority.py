@@ -139,7 +139,7 @@ def open_authority(state_dir: Path, cluster: str) -> Authority:
 
 def _guard(directory: Path) -> None:
     """Take the keys away from other users: copies, archives and git give them files that anybody can read."""
-    for path in (*directory.glob("*"), *directory.glob("*/*")):
+    for path in (Path(parent, name) for parent, folders, files in os.walk(directory) for name in (*folders, *files)):
         with contextlib.suppress(FileNotFoundError, PermissionError):  # another `up` is at work; a mount with one mode for all
             if path.stat().st_mode & 0o077:
                 path.chmod(0o700 if path.is_dir() else 0o600)
