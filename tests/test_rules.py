@@ -1,7 +1,5 @@
 """docs/RULES.md is correct: it lists tests for every rule, and the code cites only existing rules."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re
@@ -38,7 +36,7 @@ def links(files: Counter[str]) -> str:
     return ", ".join(f"[{Path(name).stem.removeprefix('test_')}](../{name})" for name in names)
 
 
-def test_the_page_lists_tests_for_every_rule() -> None:
+def test_the_page_lists_tests_for_every_rule():
     tests, page = files_by_rule(), PAGE.read_text("utf-8")
     if os.environ.get("UPDATE_SNAPSHOTS"):
         page = ROW.sub(lambda row: f"| {row[1]} | {row[2]} | {links(tests.get(int(row[1]), Counter()))} |", page)
@@ -49,14 +47,14 @@ def test_the_page_lists_tests_for_every_rule() -> None:
         assert set(named) <= set(tests.get(int(number), ())), f"rule {number}: run this test with UPDATE_SNAPSHOTS=1"
 
 
-def test_every_cited_rule_exists() -> None:
+def test_every_cited_rule_exists():
     known = {int(row[1]) for row in ROW.finditer(PAGE.read_text("utf-8"))}
     for path in sources():
         for match in CITED.finditer(path.read_text("utf-8")):
             assert {int(number) for number in re.findall(r"\d+", match[1])} <= known, f"{path.name}: {match[0]}"
 
 
-def test_rule_56_no_handler_of_the_node_hides_a_bug() -> None:
+def test_rule_56_no_handler_of_the_node_hides_a_bug():
     """A handler that catches everything re-raises it, except in `daemon.main`, and where `logging` wants it in programs."""
     for path in (ROOT / "node_runtime").rglob("*.py"):
         for handler in (node for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.ExceptHandler)):

@@ -1,7 +1,5 @@
 """The form of the code: short functions and modules, pure modules that import little, honest tests."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable, Iterator
@@ -130,14 +128,14 @@ def none(found: Iterable[str], what: str) -> None:
     assert not lines, "\n".join([what, *lines])
 
 
-def test_there_is_something_to_look_at() -> None:
+def test_there_is_something_to_look_at():
     assert len(CODE) > 60
     assert len(TESTS) > 60
     assert sum(is_pure(source.name) for source in CODE) > 60
     none((name for name in (*NOT_PURE, *ALSO) if not (ROOT / f"{name}.py").exists()), "listed above, but gone:")
 
 
-def test_functions_are_short() -> None:
+def test_functions_are_short():
     functions = (
         (source, node) for source in CODE for node in source.nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
     )
@@ -149,7 +147,7 @@ def test_functions_are_short() -> None:
     none(long, f"longer than {LONGEST_FUNCTION} lines; split them by what they do:")
 
 
-def test_modules_are_short_and_start_with_a_sentence() -> None:
+def test_modules_are_short_and_start_with_a_sentence():
     every = [*CODE, *TESTS]
     none((one.name for one in every if one.text.count("\n") > LONGEST_MODULE), f"longer than {LONGEST_MODULE} lines:")
     openings = ((one.name, (ast.get_docstring(one.tree) or "").split("\n\n")[0]) for one in every if one.text.strip())
@@ -157,7 +155,7 @@ def test_modules_are_short_and_start_with_a_sentence() -> None:
     none(silent, "a module opens with a docstring that is a sentence:")
 
 
-def test_pure_modules_import_little() -> None:
+def test_pure_modules_import_little():
     pure = (source for source in CODE if is_pure(source.name))
     imports = ((source, module) for source in pure for module in source.imports())
     impure = (
@@ -168,7 +166,7 @@ def test_pure_modules_import_little() -> None:
     none(impure, "pure modules may not import these:")
 
 
-def test_third_party_packages_are_imported_only_where_allowed() -> None:
+def test_third_party_packages_are_imported_only_where_allowed():
     imports = [(source.name, module.partition(".")[0]) for source in CODE for module in source.imports()]
     strays = (
         f"{name} imports {package}"
@@ -180,8 +178,8 @@ def test_third_party_packages_are_imported_only_where_allowed() -> None:
     none((f"{name} imports {package}" for name, package in imports if package in runs_bytes), "these execute data:")
 
 
-def test_tests_of_the_core_neither_sleep_nor_mock() -> None:
-    def tricks(source: Source) -> Iterator[str]:
+def test_tests_of_the_core_neither_sleep_nor_mock():
+    def tricks(source):
         yield from (module for module in source.imports() if "mock" in module)
         for node in source.nodes:
             if (
@@ -205,11 +203,11 @@ def lines(pattern: str) -> Iterator[tuple[str, str]]:
                 yield f"{source.name}:{number}", line.strip()
 
 
-def test_there_are_no_todo_comments() -> None:
+def test_there_are_no_todo_comments():
     none((f"{at} {line}" for at, line in lines(r"#.*\b(TODO|FIXME|XXX|HACK)\b|^\s*except.*:\s*pass\b")), "do it now:")
 
 
-def test_exceptions_to_lint_rules_have_reasons() -> None:
+def test_exceptions_to_lint_rules_have_reasons():
     reason = r"(noqa: [A-Z0-9, ]+|ignore\[[\w, -]+\])\s*(#|-|\()\s*\w"
     bare = (f"{at} {line}" for at, line in lines(r"#\s*(noqa|type: ignore)") if not re.search(reason, line))
     none(bare, "say beside the exception why it is one:")

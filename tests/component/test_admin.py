@@ -77,8 +77,8 @@ class Bench:
 
 
 @each_loop
-def test_status_health_and_faults_are_answered(loop: str, tmp_path: Path) -> None:
-    async def main() -> None:
+def test_status_health_and_faults_are_answered(loop, tmp_path):
+    async def main():
         async with Bench(tmp_path) as bench:
             assert await bench.ask(op="status") == {"ok": True, "node": 0, "role": "leader", "why": "héllo"}
             assert await bench.ask(op="health") == {"ok": True, "healthy": True, "why": ""}
@@ -92,8 +92,8 @@ def test_status_health_and_faults_are_answered(loop: str, tmp_path: Path) -> Non
     run(main(), loop)
 
 
-def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_path):
+    async def main():
         async with Bench(tmp_path, Driver(allowed=False)) as bench:
             reply = await bench.ask(op="fault", kind="cut")
             assert reply["ok"] is False
@@ -103,12 +103,12 @@ def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_path: Pat
 
 
 @each_loop
-def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(loop: str, tmp_path: Path) -> None:
+def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(loop, tmp_path):
     """Directories that a virtual machine shares with its host refuse sockets, or to change their mode."""
     deep = tmp_path / ("d" * 100) / ("e" * 100)
     deep.mkdir(parents=True)
 
-    async def main() -> None:
+    async def main():
         async with Bench(deep) as bench:
             assert (await bench.ask(op="status"))["node"] == 0
             assert not list(deep.iterdir())
@@ -117,8 +117,8 @@ def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(loop: st
     run(main(), loop)
 
 
-def test_only_the_owner_may_open_the_socket(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_only_the_owner_may_open_the_socket(tmp_path):
+    async def main():
         async with Bench(tmp_path):
             assert stat.S_IMODE(os.stat(control.own_place(str(tmp_path))).st_mode) == 0o700
             assert stat.S_IMODE(os.stat(socket_of(tmp_path)).st_mode) == 0o600
@@ -127,7 +127,7 @@ def test_only_the_owner_may_open_the_socket(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make another user's directory")
-def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_journal(tmp_path: Path) -> None:
+def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_journal(tmp_path):
     """Its name is no secret, and everybody may write to /tmp."""
     place = Path(control.own_place(str(tmp_path)))
     place.mkdir()
@@ -137,7 +137,7 @@ def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_jou
             trap.bind(socket_of(tmp_path))
             trap.listen()
 
-            async def main() -> None:
+            async def main():
                 async with Bench(tmp_path) as bench:
                     assert stat.S_IMODE((tmp_path / control.SOCKET).stat().st_mode) == 0o600
                     assert (await bench.ask(op="status"))["ok"] is True
@@ -148,8 +148,8 @@ def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_jou
     assert not (tmp_path / control.SOCKET).exists()
 
 
-def test_a_dead_socket_is_replaced_but_a_live_one_or_another_file_is_not(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_a_dead_socket_is_replaced_but_a_live_one_or_another_file_is_not(tmp_path):
+    async def main():
         place = Path(control.own_place(str(tmp_path)))
         place.mkdir(mode=0o700)
         dead = socket.socket(socket.AF_UNIX)
@@ -173,8 +173,8 @@ NONSENSE = [b"hello", b"[]", b"7", b"null", b'{"op":[]}', b'{"op":"melt"}', b'{"
 NONSENSE += [b"[" * 50_000, b"\xff\xfe", b"9" * 9000]
 
 
-def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path):
+    async def main():
         async with Bench(tmp_path) as bench:
             reader, writer = await bench.open()
             for line in NONSENSE:
@@ -192,8 +192,8 @@ def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(
     run(main())
 
 
-def test_rule_52_an_endless_line_is_rejected(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_rule_52_an_endless_line_is_rejected(tmp_path):
+    async def main():
         async with Bench(tmp_path) as bench:
             reader, writer = await bench.open()
             writer.write(b"x" * (MAX_LINE + 1))
@@ -204,8 +204,8 @@ def test_rule_52_an_endless_line_is_rejected(tmp_path: Path) -> None:
     run(main())
 
 
-def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path):
+    async def main():
         async with Bench(tmp_path, line_seconds=0.05) as bench:
             reader, writer = await bench.open()
             writer.write(b'{"op":')
@@ -215,8 +215,8 @@ def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path: Path) -> None:
     run(main())
 
 
-def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path: Path) -> None:
-    async def main() -> None:
+def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
+    async def main():
         async with Bench(tmp_path, line_seconds=3600) as bench:
             idle = [await bench.open() for _ in range(3 * MAX_CONNECTIONS)]
             assert (await bench.ask(op="status"))["ok"] is True
@@ -229,8 +229,8 @@ def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path: Path
 
 @each_loop
 @pytest.mark.parametrize("error", [ValueError("a bug"), OSError(5, "Input/output error")], ids=["bug", "disk"])
-def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(loop: str, error: Exception, tmp_path: Path) -> None:
-    async def main() -> None:
+def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(loop, error, tmp_path):
+    async def main():
         caught: list[object] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: caught.append(context.get("exception")))
         async with Bench(tmp_path) as bench:
@@ -242,7 +242,7 @@ def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(loop: str, err
     run(main(), loop)
 
 
-def test_ask_reports_why_no_node_responds_and_finds_the_socket_of_an_older_version(tmp_path: Path) -> None:
+def test_ask_reports_why_no_node_responds_and_finds_the_socket_of_an_older_version(tmp_path):
     with pytest.raises(FileNotFoundError):
         control.ask(str(tmp_path), {"op": "status"}, 1.0)
     with socket.socket(socket.AF_UNIX) as silent:

@@ -1,7 +1,5 @@
 """The command line of `ctl`: what it sends, what it prints, and how it exits."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -63,7 +61,7 @@ def ctl_in(directory: Path, driver: Driver, *argv: str) -> int:
         (['{"op":"fault","kind":"cut","from":1}'], {"op": "fault", "kind": "cut", "from": 1}),
     ],
 )
-def test_a_command_line_becomes_a_request(argv: list[str], request_: dict[str, Any], tmp_path: Path) -> None:
+def test_a_command_line_becomes_a_request(argv, request_, tmp_path):
     driver = Recording()
     assert ctl_in(tmp_path, driver, *argv) == 0
     assert driver.requests == [request_]
@@ -84,20 +82,20 @@ def test_a_command_line_becomes_a_request(argv: list[str], request_: dict[str, A
         ["--timeout", "soon", "status"],
     ],
 )
-def test_an_invalid_command_exits_with_2_and_usage(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_invalid_command_exits_with_2_and_usage(argv, capsys):
     assert control.main(argv) == 2
     captured = capsys.readouterr()
     assert "usage:" in captured.err
     assert captured.out == ""
 
 
-def test_status_is_printed_as_one_json_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_is_printed_as_one_json_line(tmp_path, capsys):
     assert ctl_in(tmp_path, Driver(), "status") == 0
     (line,) = capsys.readouterr().out.splitlines()
     assert json.loads(line)["role"] == "leader"
 
 
-def test_rule_55_health_exits_with_0_or_1(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_rule_55_health_exits_with_0_or_1(tmp_path, capsys):
     driver = Driver()
     assert ctl_in(tmp_path, driver, "health") == 0
     driver.healthy = False
@@ -105,14 +103,14 @@ def test_rule_55_health_exits_with_0_or_1(tmp_path: Path, capsys: pytest.Capture
     assert json.loads(capsys.readouterr().out.splitlines()[1])["why"] == "no leader"
 
 
-def test_without_a_node_it_exits_with_1_and_a_line_of_json(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_without_a_node_it_exits_with_1_and_a_line_of_json(tmp_path, capsys):
     assert control.main(["--data-dir", str(tmp_path), "health"]) == 1
     reply = json.loads(capsys.readouterr().out)
     assert reply["ok"] is False
     assert str(tmp_path) in reply["error"]
 
 
-def test_a_health_check_does_not_import_the_node(tmp_path: Path) -> None:
+def test_a_health_check_does_not_import_the_node(tmp_path):
     """It runs every second in each container: no asyncio, no argparse, nothing of the machinery."""
     script = (
         "import sys; from node_runtime.net import control; control.main(['health']);"

@@ -1,11 +1,8 @@
 """The load generator against a real client port."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,8 +22,8 @@ def load(plan: Plan, nodes: list[OneNode], name: str) -> Any:
 
 
 @pytest.mark.parametrize(("clients", "in_flight"), [(1, 1), (5, 1), (3, 64)])
-def test_counted_messages_are_in_the_file(clients: int, in_flight: int) -> None:
-    async def run() -> None:
+def test_counted_messages_are_in_the_file(clients, in_flight):
+    async def run():
         async with OneNode(0) as first, OneNode(1) as second:
             plan = Plan(clients, in_flight, 16, 0.3, 0.1)
             report = await load(plan, [first, second], "b")
@@ -43,8 +40,8 @@ def test_counted_messages_are_in_the_file(clients: int, in_flight: int) -> None:
     asyncio.run(run())
 
 
-def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path: Path) -> None:
-    async def run() -> None:
+def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
+    async def run():
         async with OneNode(1) as stays:
             goes = OneNode(0)
             await goes.gateway.start()
@@ -68,7 +65,7 @@ def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path: Path)
     asyncio.run(run())
 
 
-def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path: Path) -> None:
+def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path):
     notes = Notes("bench-1.0", 4, room=10)
     for first in (1, 7, 13):
         notes.sent(first, 6, first, 0)
@@ -87,8 +84,8 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
     assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 
 
-def test_the_program_prints_one_json_line() -> None:
-    async def run() -> None:
+def test_the_program_prints_one_json_line():
+    async def run():
         async with OneNode(0) as node:
             words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
             command = [sys.executable, "-m", "node_runtime", "bench", *words]
@@ -102,11 +99,11 @@ def test_the_program_prints_one_json_line() -> None:
     asyncio.run(run())
 
 
-def test_without_any_node_bench_fails_with_a_reason(capsys: pytest.CaptureFixture[str]) -> None:
+def test_without_any_node_bench_fails_with_a_reason(capsys):
     assert bench.main(["--node", "127.0.0.1:1", "--for", "0.1"]) == 1
     assert "cannot connect to a node" in capsys.readouterr().err
 
 
-def test_a_node_without_a_port_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_node_without_a_port_is_reported(capsys):
     assert bench.main(["--node", "nowhere"]) == 2
     assert "--node" in capsys.readouterr().err

@@ -1,7 +1,5 @@
 """A log that is kept within bounds while another process appends to it, and while somebody copies it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -28,7 +26,7 @@ def _events(first: int, last: int) -> Iterator[Event]:
 
 
 @pytest.fixture
-def log(tmp_path: Path) -> Path:
+def log(tmp_path):
     path = tmp_path / "log"
     path.write_bytes(votelog.encode(*_events(1, ROUNDS)))
     return path
@@ -45,7 +43,7 @@ def _append(path: Path, first: int, last: int) -> None:
         stream.write(votelog.encode(*_events(first, last)))
 
 
-def test_a_log_keeps_its_newest_lines_and_says_what_is_missing(log: Path) -> None:
+def test_a_log_keeps_its_newest_lines_and_says_what_is_missing(log):
     size = log.stat().st_size
     assert size > MOST
     BoundedLog(log, MOST).thin()
@@ -61,7 +59,7 @@ def test_a_log_keeps_its_newest_lines_and_says_what_is_missing(log: Path) -> Non
     assert 0 < gaps[-1]["last"] < newest[-1000]
 
 
-def test_it_goes_on_where_it_was_even_after_a_restart(log: Path) -> None:
+def test_it_goes_on_where_it_was_even_after_a_restart(log):
     bounded = BoundedLog(log, MOST)
     for turn in range(1, 6):
         bounded.thin()
@@ -75,7 +73,7 @@ def test_it_goes_on_where_it_was_even_after_a_restart(log: Path) -> None:
     assert len(content) - len(gaps) + sum(gap["count"] for gap in gaps) == len(list(_events(1, 6 * ROUNDS)))
 
 
-def test_a_short_log_stays_as_it_is(log: Path) -> None:
+def test_a_short_log_stays_as_it_is(log):
     before = log.read_bytes()
     BoundedLog(log, 4 * MOST).thin()
     BoundedLog(log.with_name("none"), MOST).thin()

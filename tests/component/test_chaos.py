@@ -1,7 +1,5 @@
 """Executing a schedule on an engine in memory: every fault is undone, whatever happens in between."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -43,7 +41,7 @@ def all_run(engine: MemoryEngine) -> bool:
         ("client", "one", ["kill client_5", "start client_5"]),
     ],
 )
-def test_each_fault_hits_its_targets_and_is_undone(project: ComposeProject, kind: str, target: str, calls: list[str]) -> None:
+def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls):
     chaos, engine = run(project, step(1, kind, target))
     chaos.carry_out()
     assert engine.calls == calls
@@ -52,7 +50,7 @@ def test_each_fault_hits_its_targets_and_is_undone(project: ComposeProject, kind
     assert [json.loads(line)["step"] for line in chaos.journal.read_text().splitlines()] == [1]
 
 
-def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project: ComposeProject) -> None:
+def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
     chaos, engine = run(project, step(1, "drop", "minority"))
     chaos.carry_out()
     faults = [(name, request) for name, request in engine.asked if request["op"] == "fault"]
@@ -61,14 +59,14 @@ def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project: Compo
     assert {name for name, request in engine.asked[-5:] if request == {"op": "heal"}} == set(dict(faults))
 
 
-def test_a_target_that_is_already_down_is_skipped(project: ComposeProject) -> None:
+def test_a_target_that_is_already_down_is_skipped(project):
     chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.2), step(2, "pause", "one", 0.1, 0.3))
     chaos.carry_out()
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
     assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "", 2: "the target is already down"}
 
 
-def test_without_a_leader_a_fault_on_the_leader_is_skipped(project: ComposeProject) -> None:
+def test_without_a_leader_a_fault_on_the_leader_is_skipped(project):
     chaos, engine = run(project, step(1, "kill", "leader"))
     engine.leader = None
     chaos.carry_out()
@@ -76,7 +74,7 @@ def test_without_a_leader_a_fault_on_the_leader_is_skipped(project: ComposeProje
     assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
 
 
-def test_an_interrupted_run_heals_its_faults(project: ComposeProject) -> None:
+def test_an_interrupted_run_heals_its_faults(project):
     chaos, engine = run(
         project,
         step(1, "kill", "minority", 0.0, 60.0),
@@ -92,11 +90,11 @@ def test_an_interrupted_run_heals_its_faults(project: ComposeProject) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_terminated_run_heals_its_faults(project: ComposeProject, number: signal.Signals) -> None:
+def test_a_terminated_run_heals_its_faults(project, number):
     chaos, engine = run(project, step(1, "pause", "minority", 0.0, 60.0))
     inherited = signal.signal(number, signal.SIG_DFL)  # under `nohup` it would be ignored, by chaos too
 
-    def end() -> None:
+    def end():
         until(lambda: len(engine.calls) >= 2, "both are paused")
         os.kill(os.getpid(), number)
 
@@ -112,19 +110,19 @@ def test_a_terminated_run_heals_its_faults(project: ComposeProject, number: sign
     assert all_run(engine)
 
 
-def test_nodes_that_do_not_converge_are_reported_with_their_progress() -> None:
+def test_nodes_that_do_not_converge_are_reported_with_their_progress():
     text = how_far({"cluster_sync_1": {"decided": 7, "written": 99, "queue": -6}, "cluster_sync_2": None})
     assert text == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
 
 
-def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues(project: ComposeProject) -> None:
+def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues(project):
     chaos, engine = run(project, step(1, "kill", "one"), step(2, "kill", "leader", 0.05))
     engine.faults["kill cluster_sync_5"] = CommandFailed("The engine is on strike.", "Wait.")
     chaos.carry_out()
     assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "The engine is on strike.", 2: ""}
 
 
-def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(project: ComposeProject) -> None:
+def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(project):
     chaos, engine = run(project)
     engine._call("exit", "cluster_sync_1", "exited", 1)
     engine._call("exit", "client_2", "exited", 0)
@@ -134,14 +132,14 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
     assert engine.calls == ["start client_2"]
 
 
-def test_a_node_that_joined_during_the_run_may_leave_again(project: ComposeProject) -> None:
+def test_a_node_that_joined_during_the_run_may_leave_again(project):
     chaos, engine = run(project)
     engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
     chaos.carry_out()
     assert chaos.ended_alone == {}
 
 
-def test_a_failed_restart_of_a_node_is_retried_and_reported(project: ComposeProject) -> None:
+def test_a_failed_restart_of_a_node_is_retried_and_reported(project):
     chaos, engine = run(project, step(1, "kill", "one"))
     engine.faults["start cluster_sync_5"] = CommandFailed("Its port was taken.", "Wait.")
     with redirect_progress(lambda line: "could not be started: Its port was taken." in line and engine.faults.clear()):
@@ -151,7 +149,7 @@ def test_a_failed_restart_of_a_node_is_retried_and_reported(project: ComposeProj
     assert all_run(engine)
 
 
-def test_chaos_refuses_a_cluster_with_a_node_down(project: ComposeProject) -> None:
+def test_chaos_refuses_a_cluster_with_a_node_down(project):
     _, engine = run(project)
     refuse_half(project, engine.observe(project))
     engine.kill(project, "cluster_sync_2")
@@ -161,7 +159,7 @@ def test_chaos_refuses_a_cluster_with_a_node_down(project: ComposeProject) -> No
     assert "votesync up" in caught.value.hint
 
 
-def test_the_end_of_a_delay_does_not_restart_a_killed_node(project: ComposeProject) -> None:
+def test_the_end_of_a_delay_does_not_restart_a_killed_node(project):
     chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.5), step(2, "delay", "all", 0.0, 0.1))
     chaos.carry_out()
     ends = {outcome.number: outcome.ended for outcome in chaos.outcomes}

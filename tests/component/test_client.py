@@ -65,8 +65,8 @@ class Relay:
             writer.close()
 
 
-def test_append_waits_for_the_ack() -> None:
-    async def work() -> None:
+def test_append_waits_for_the_ack():
+    async def work():
         async with OneNode() as node, Client([node.address], "c1", nodes=[7]) as client:
             assert await client.append("hello", 5) == Ack(1, 1, 0, 7)
             assert (await client.append("world")).seq == 2
@@ -76,8 +76,8 @@ def test_append_waits_for_the_ack() -> None:
     run(work())
 
 
-def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number() -> None:
-    async def work() -> None:
+def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number():
+    async def work():
         async with OneNode() as node, Client([node.address], "c1") as client:
             for text in ("a\nb", "\ud800", "x" * 20_000):
                 with pytest.raises(ClientProtocolError):
@@ -90,8 +90,8 @@ def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number() -> 
 
 
 @pytest.mark.parametrize("window", [1, 7, 1000])
-def test_many_tasks_share_a_session_within_the_window(window: int) -> None:
-    async def work() -> None:
+def test_many_tasks_share_a_session_within_the_window(window):
+    async def work():
         async with OneNode() as node, Client([node.address], "c1", window=window) as client:
             node.is_deciding = False
             tasks = [asyncio.ensure_future(client.append(str(number))) for number in range(100)]
@@ -109,8 +109,8 @@ def test_many_tasks_share_a_session_within_the_window(window: int) -> None:
     run(work())
 
 
-def test_an_append_that_times_out_frees_its_place_in_the_queue() -> None:
-    async def work() -> None:
+def test_an_append_that_times_out_frees_its_place_in_the_queue():
+    async def work():
         async with OneNode() as node, Client([node.address], "c1") as client:
             node.is_deciding = False
             first = asyncio.ensure_future(client.append("a"))
@@ -126,8 +126,8 @@ def test_an_append_that_times_out_frees_its_place_in_the_queue() -> None:
     run(work())
 
 
-def test_promise_2_lost_acks_cause_no_duplicates(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
+    async def work():
         history = History(tmp_path / "h.jsonl", "c1")
         async with OneNode() as node, Relay(node) as one, Relay(node) as two:
             addresses = [one.address, two.address]
@@ -153,8 +153,8 @@ def test_promise_2_lost_acks_cause_no_duplicates(tmp_path: Path) -> None:
     run(work())
 
 
-def test_a_client_leaves_a_silent_node() -> None:
-    async def work() -> None:
+def test_a_client_leaves_a_silent_node():
+    async def work():
         async with OneNode() as node, OneNode() as other:
             node.is_deciding = False
             async with Client([node.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
@@ -164,8 +164,8 @@ def test_a_client_leaves_a_silent_node() -> None:
     run(work())
 
 
-def test_a_client_leaves_a_node_without_a_leader() -> None:
-    async def work() -> None:
+def test_a_client_leaves_a_node_without_a_leader():
+    async def work():
         async with OneNode() as node, OneNode() as other:
             node.leader = False
             async with Client([node.address, other.address], "c1", last_seq=0, patience_s=0.1) as client:
@@ -174,8 +174,8 @@ def test_a_client_leaves_a_node_without_a_leader() -> None:
     run(work())
 
 
-def test_a_client_gives_its_own_node_time_to_start() -> None:
-    async def work() -> None:
+def test_a_client_gives_its_own_node_time_to_start():
+    async def work():
         async with OneNode() as node, OneNode() as other:
             node.leader = False
             async with Client([node.address, other.address], "c1", last_seq=0) as client:
@@ -187,8 +187,8 @@ def test_a_client_gives_its_own_node_time_to_start() -> None:
     run(work())
 
 
-def test_a_client_returns_to_its_own_node() -> None:
-    async def work() -> None:
+def test_a_client_returns_to_its_own_node():
+    async def work():
         async with OneNode() as node, Relay(node) as own, Relay(node) as other:
             own.is_mute = True
             async with Client([own.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
@@ -201,8 +201,8 @@ def test_a_client_returns_to_its_own_node() -> None:
     run(work())
 
 
-def test_a_second_client_continues_the_sessions_numbers() -> None:
-    async def work() -> None:
+def test_a_second_client_continues_the_sessions_numbers():
+    async def work():
         async with OneNode() as node:
             for number in range(3):
                 async with Client([node.address], "c1") as client:
@@ -211,8 +211,8 @@ def test_a_second_client_continues_the_sessions_numbers() -> None:
     run(work())
 
 
-def test_rule_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_rule_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path):
+    async def work():
         history = History(tmp_path / "h.jsonl", "c1")
         async with OneNode() as node:
             node.is_deciding = False
@@ -246,8 +246,8 @@ def events_of(config: LoadConfig) -> list[dict[str, Any]]:
     return [json.loads(line) for line in config.history.read_text().splitlines()]
 
 
-def test_two_batches_in_sequence(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_two_batches_in_sequence(tmp_path):
+    async def work():
         async with OneNode(node=2) as node:
             reports: list[dict[str, object]] = []
             for batch in range(2):
@@ -262,8 +262,8 @@ def test_two_batches_in_sequence(tmp_path: Path) -> None:
     run(work())
 
 
-def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path):
+    async def work():
         async with OneNode(node=2) as node:
             config = load_config(node, tmp_path, messages=20, in_flight=4)
             node.is_deciding = False
@@ -288,8 +288,8 @@ def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path: Path) -
     run(work())
 
 
-def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_nodes_know(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_nodes_know(tmp_path):
+    async def work():
         async with OneNode(node=2) as node:
             config = load_config(node, tmp_path, messages=6)
             assert await run_batch(config, asyncio.Event(), lambda _: None)
@@ -301,8 +301,8 @@ def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_nodes_k
     run(work())
 
 
-def test_the_rate_is_limited(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_the_rate_is_limited(tmp_path):
+    async def work():
         async with OneNode(node=2) as node:
             reports: list[dict[str, Any]] = []
             config = load_config(node, tmp_path, messages=22, rate=100.0)  # 21 pauses; the first one ends in step with others
@@ -313,8 +313,8 @@ def test_the_rate_is_limited(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 143), (signal.SIGINT, 130)])
-def test_the_process_exits_cleanly_on_a_signal(tmp_path: Path, number: signal.Signals, code: int) -> None:
-    async def work() -> None:
+def test_the_process_exits_cleanly_on_a_signal(tmp_path, number, code):
+    async def work():
         async with OneNode(node=0) as node:
             node.is_deciding = False
             env = {**os.environ, "ID": "0", "NODES": f"0={node.address}", "SHARED_DIR": str(tmp_path), "MESSAGES": "3"}
@@ -328,8 +328,8 @@ def test_the_process_exits_cleanly_on_a_signal(tmp_path: Path, number: signal.Si
     run(work())
 
 
-def test_the_history_of_a_killed_process_has_everything_it_sent(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_the_history_of_a_killed_process_has_everything_it_sent(tmp_path):
+    async def work():
         async with OneNode(node=0) as node:
             env = {**os.environ, "ID": "0", "NODES": f"0={node.address}", "SHARED_DIR": str(tmp_path)}
             env |= {"MESSAGES": "1000000", "IN_FLIGHT": "100"}
@@ -360,7 +360,7 @@ def test_the_history_of_a_killed_process_has_everything_it_sent(tmp_path: Path) 
         ({"TIMEOUT": "x"}, "TIMEOUT"),
     ],
 )
-def test_an_invalid_variable_is_reported(changes: dict[str, str], variable: str) -> None:
+def test_an_invalid_variable_is_reported(changes, variable):
     env = {"ID": "0", "NODES": "0=127.0.0.1:5000", **changes}
     with pytest.raises(Exception, match=f"^{variable}="):
         LoadConfig.from_env(env)

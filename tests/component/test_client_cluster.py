@@ -1,7 +1,5 @@
 """A client talks only to its own cluster: on a shared machine, another cluster's node may get the port of a dead node."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest
@@ -13,8 +11,8 @@ from tests.component.test_client import texts
 from tests.waiting import eventually
 
 
-def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages() -> None:
-    async def work() -> None:
+def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages():
+    async def work():
         async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
             addresses = [stranger.address, node.address]
             async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
@@ -25,8 +23,8 @@ def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages() -> 
     asyncio.run(work())
 
 
-def test_a_client_ignores_the_numbers_of_another_cluster() -> None:
-    async def work() -> None:
+def test_a_client_ignores_the_numbers_of_another_cluster():
+    async def work():
         async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
             assert await ask_last_seq([node.address], "c1", "mine") == 0
             with pytest.raises(TimeoutError):
@@ -37,8 +35,8 @@ def test_a_client_ignores_the_numbers_of_another_cluster() -> None:
     asyncio.run(work())
 
 
-def test_a_client_without_a_cluster_name_is_served_by_any_node() -> None:
-    async def work() -> None:
+def test_a_client_without_a_cluster_name_is_served_by_any_node():
+    async def work():
         async with OneNode(cluster="other") as node, Client([node.address], "c1") as client:
             assert (await client.append("a")).seq == 1
         assert node.refused == []
@@ -46,8 +44,8 @@ def test_a_client_without_a_cluster_name_is_served_by_any_node() -> None:
     asyncio.run(work())
 
 
-def test_a_client_of_another_cluster_is_disconnected_with_a_reason() -> None:
-    async def work() -> None:
+def test_a_client_of_another_cluster_is_disconnected_with_a_reason():
+    async def work():
         async with OneNode(cluster="other") as node:
             reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
             writer.write(b'{"op":"hello","session":"c1","cluster":"mine"}\n{"op":"status"}\n')

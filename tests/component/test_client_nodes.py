@@ -68,8 +68,8 @@ async def connect(address: Address) -> tuple[asyncio.StreamReader, asyncio.Strea
             await asyncio.sleep(0.01)
 
 
-def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nodes_are_killed(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nodes_are_killed(tmp_path):
+    async def work():
         acks: list[Ack] = []
         async with Cluster(tmp_path) as cluster:
             async with Client(cluster.addresses, "c1", window=8, last_seq=0, on_ack=acks.append) as client:
@@ -96,8 +96,8 @@ def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nodes_are
     run(work())
 
 
-def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path):
+    async def work():
         async with Cluster(tmp_path) as cluster:
             nodes = [*enumerate(cluster.addresses)]
             configs = [
@@ -135,8 +135,8 @@ def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path: Path) -> N
     run(work())
 
 
-def test_rule_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_rule_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_path):
+    async def work():
         address, peer = (Address("127.0.0.1", port) for port in free_ports(2))
         config = NodeConfig(0, "test", address, peer, {0: peer}, str(tmp_path / "shared"), str(tmp_path / "data"))
         command = ("sh", "-c", 'ulimit -n 200; exec "$0" -m node_runtime node', sys.executable)

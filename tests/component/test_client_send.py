@@ -1,7 +1,5 @@
 """`client send`: each input line is written once, with a history if the session is its own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -35,8 +33,8 @@ async def stream(*lines: str) -> AsyncIterator[str]:
         yield line
 
 
-def test_lines_are_sent_in_order_and_an_invalid_one_is_reported() -> None:
-    async def work() -> None:
+def test_lines_are_sent_in_order_and_an_invalid_one_is_reported():
+    async def work():
         async with OneNode() as node:
             replies: list[dict[str, Any]] = []
             assert not await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "b\x00", "c"), replies.append)
@@ -49,8 +47,8 @@ def test_lines_are_sent_in_order_and_an_invalid_one_is_reported() -> None:
     run(work())
 
 
-def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out() -> None:
-    async def work() -> None:
+def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out():
+    async def work():
         async with OneNode() as node:
             replies: list[dict[str, Any]] = []
             await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
@@ -61,8 +59,8 @@ def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out()
     run(work())
 
 
-def test_promise_2_lines_resent_with_the_same_numbers_are_written_once() -> None:
-    async def work() -> None:
+def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():
+    async def work():
         async with OneNode() as node:
             replies: list[dict[str, Any]] = []
             for lines in (("a", "b"), ("a", "b", "c")):
@@ -73,8 +71,8 @@ def test_promise_2_lines_resent_with_the_same_numbers_are_written_once() -> None
     run(work())
 
 
-def test_send_reports_a_missing_ack() -> None:
-    async def work() -> None:
+def test_send_reports_a_missing_ack():
+    async def work():
         async with OneNode() as node:
             node.is_deciding = False
             replies: list[dict[str, Any]] = []
@@ -84,12 +82,12 @@ def test_send_reports_a_missing_ack() -> None:
     run(work())
 
 
-def test_sent_lines_have_a_history_too(tmp_path: Path) -> None:
+def test_sent_lines_have_a_history_too(tmp_path):
     """A session of `send` has a history from its first message on; a second run continues it."""
 
     receipts: list[dict[str, object]] = []
 
-    async def work() -> None:
+    async def work():
         async with OneNode() as node:
             order = Order(((0, node.address),), "send-1", first=1, time=500, shared_dir=str(tmp_path))
             for lines in (("a", "b"), ("a", "b", "c")):
@@ -107,8 +105,8 @@ def test_sent_lines_have_a_history_too(tmp_path: Path) -> None:
 ODD = "a\rb\nc\u2028d\ne\r\nf\n"  # four lines: nothing but a line feed ends one
 
 
-def test_each_line_of_standard_input_has_one_reply() -> None:
-    async def work() -> None:
+def test_each_line_of_standard_input_has_one_reply():
+    async def work():
         async with OneNode() as node:
             words = ["-m", "node_runtime", "client", "send", "--node", str(node.address)]
             client = partial(subprocess.run, [sys.executable, *words], input=ODD.encode(), capture_output=True, check=False)
@@ -119,8 +117,8 @@ def test_each_line_of_standard_input_has_one_reply() -> None:
     run(work())
 
 
-def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path):
+    async def work():
         async with OneNode() as node:
             replies: list[dict[str, Any]] = []
             assert await send_lines(Order(((0, node.address),), "job", first=1), stream("a", "b"), replies.append)
@@ -168,7 +166,7 @@ class FullDisk(MemoryEngine):
         return Finished(done.returncode, done.stdout, done.stderr)
 
 
-def test_send_reports_a_history_that_cannot_be_written(tmp_path: Path) -> None:
+def test_send_reports_a_history_that_cannot_be_written(tmp_path):
     project = generated(tmp_path, nodes=1)
     with pytest.raises(EnvironmentFault) as caught:
         run_client(FullDisk(tmp_path), project, project.nodes, LineBatch(b"hello\n", "send-1", 1, 500, 5.0))

@@ -1,7 +1,5 @@
 """examples/client.py, which people copy, has to follow docs/PROTOCOL.md."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from asyncio.subprocess import PIPE, Process
@@ -32,8 +30,8 @@ def verified(directory: Path, blocks: list[bytes]) -> Report:
     return check(output, Evidence(read_histories(directory.glob("*.jsonl"))))
 
 
-def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path):
+    async def work():
         async with OneNode() as node, Relay(node) as one, Relay(node) as two:
             node.is_deciding = False
             client = await start(one.address, two.address, history=tmp_path)
@@ -55,8 +53,8 @@ def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_repli
     run(work())
 
 
-def test_an_invalid_line_is_reported() -> None:
-    async def work() -> None:
+def test_an_invalid_line_is_reported():
+    async def work():
         async with OneNode() as node:
             client = await start(node.address)
             _, complaints = await client.communicate(b"a\nb\x1bc\nd\n")

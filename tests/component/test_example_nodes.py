@@ -1,7 +1,5 @@
 """The nodes in examples/nodes: run for real, and driven message by message in any order that links allow."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import importlib.util
@@ -89,8 +87,8 @@ def started(program: str, count: int, shared: Path) -> Iterator[Nodes]:
 
 
 @pytest.mark.parametrize("program", SOUND)
-def test_a_cluster_keeps_all_that_it_promises(program: str, tmp_path: Path) -> None:
-    async def work() -> None:
+def test_a_cluster_keeps_all_that_it_promises(program, tmp_path):
+    async def work():
         await asyncio.gather(nodes.send(0, 20), nodes.send(1, 20), nodes.send(2, 60, in_flight=20))
 
     with started(program, 3, tmp_path) as nodes:
@@ -100,8 +98,8 @@ def test_a_cluster_keeps_all_that_it_promises(program: str, tmp_path: Path) -> N
     assert {verdict.rule for verdict in report.unchecked} == {"one-writer", "majority", "agreement"}
 
 
-def test_the_naive_node_loses_messages_with_another_node(tmp_path: Path) -> None:
-    async def work() -> None:
+def test_the_naive_node_loses_messages_with_another_node(tmp_path):
+    async def work():
         await nodes.send(0, 1)
         await eventually(lambda: (tmp_path / "output.txt").exists() and nodes.verdict().blocks == 1)
         nodes.kill(2)
@@ -186,9 +184,7 @@ def load(program: str, node: int, count: int, monkeypatch: pytest.MonkeyPatch) -
         *((program, 1, 0, 1) for program in SOUND),
     ],
 )
-def test_one_node_at_a_time_writes_and_each_gets_its_turn(
-    program: str, count: int, least: float, most: float, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_one_node_at_a_time_writes_and_each_gets_its_turn(program, count, least, most, monkeypatch):
     for seed in range(5):
         network = Network(program, count, seed, monkeypatch)
         run(network.play(*(network.write(node, 10) for node in range(count))))
@@ -196,7 +192,7 @@ def test_one_node_at_a_time_writes_and_each_gets_its_turn(
         assert least <= network.messages / network.entries <= most, f"seed {seed}"
 
 
-def test_naive_nodes_with_messages_of_one_time_wait_for_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_naive_nodes_with_messages_of_one_time_wait_for_each_other(monkeypatch):
     for times, entries in ((100, 101), 2), ((100, 100), 0):
         network = Network("naive", 2, 0, monkeypatch)
         run(network.play(network.write(0, 1, times[0]), network.write(1, 1, times[1])))
@@ -206,8 +202,8 @@ def test_naive_nodes_with_messages_of_one_time_wait_for_each_other(monkeypatch: 
 # --- their form ---
 
 
-def test_the_examples_differ_in_the_algorithm_alone() -> None:
-    def rest(program: str) -> str:
+def test_the_examples_differ_in_the_algorithm_alone():
+    def rest(program):
         return (EXAMPLES / f"{program}.py").read_text("utf-8").partition("\n\n# --- The rest")[2]
 
     assert len({rest(program) for program in SOUND}) == 1
@@ -215,7 +211,7 @@ def test_the_examples_differ_in_the_algorithm_alone() -> None:
     assert functions[1:-1] == ["async def append", "async def write"]
 
 
-def test_an_example_is_one_short_file() -> None:
+def test_an_example_is_one_short_file():
     for path in EXAMPLES.glob("*.py"):
         tree = ast.parse(path.read_text("utf-8"))
         imports = {

@@ -1,7 +1,5 @@
 """`explain` and `timeline` as commands, on a recorded run: what they print, write and reject."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty
@@ -27,7 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture
-def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def run(tmp_path, monkeypatch):
     """A recorded run outside any project."""
     monkeypatch.chdir(tmp_path)
     return story().keep(tmp_path / "run")
@@ -43,12 +41,12 @@ def rounds_drawn(*arguments: object) -> set[int]:
 
 
 @pytest.mark.parametrize("what", ["13", "L14", "3:2", "r4"])
-def test_a_line_a_message_and_a_round_give_the_same_explanation(run: Path, what: str) -> None:
+def test_a_line_a_message_and_a_round_give_the_same_explanation(run, what):
     done = votesync("explain", what, "--run", run)
     assert "It waited longest for node 3, whose turn stalled: 250ms" in done.stdout
 
 
-def test_json_is_one_object(run: Path) -> None:
+def test_json_is_one_object(run):
     row = json.loads(votesync("explain", "3:2", "--run", run, "--json").stdout)
     assert (row["round"], row["longest"]["stage"], row["message"]["outcome"]) == (4, "anew", "ok")
     assert [vote["node"] for vote in row["ballots"][0]["votes"]] == [1, 0, 2, 3, 4]
@@ -64,12 +62,12 @@ def test_json_is_one_object(run: Path) -> None:
         ("0", 2, "is not a line"),
     ],
 )
-def test_a_missing_item_is_reported_with_the_available_ones(run: Path, what: str, code: int, says: str) -> None:
+def test_a_missing_item_is_reported_with_the_available_ones(run, what, code, says):
     done = votesync("explain", what, "--run", run, code=code)
     assert says in done.stderr
 
 
-def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path: Path) -> None:
+def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path):
     """Node 0 proposes three rounds that nobody hears; two leaders begin their terms in the place of the first two."""
     maker = RunMaker()
     maker.round(maker.send("1", 1))
@@ -91,7 +89,7 @@ def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path: 
     assert "begins its term is not logged" in votesync("explain", "r1", "--run", run, code=3).stderr
 
 
-def test_without_vote_logs_the_position_and_the_missing_evidence_are_shown(run: Path) -> None:
+def test_without_vote_logs_the_position_and_the_missing_evidence_are_shown(run):
     for log in (run / "votes").iterdir():
         log.unlink()
     done = votesync("explain", "2:1", "--run", run)
@@ -99,14 +97,14 @@ def test_without_vote_logs_the_position_and_the_missing_evidence_are_shown(run: 
     votesync("timeline", "--run", run, code=3)
 
 
-def test_logs_and_histories_can_be_given_separately(run: Path) -> None:
+def test_logs_and_histories_can_be_given_separately(run):
     done = votesync("explain", "r4", "--votes", run / "votes", "--history", run / "history")
     assert "whose turn stalled" in done.stdout
     votesync("explain", "r4", "--run", run / "nowhere", code=2)
 
 
 @pytest.fixture
-def gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def gone(tmp_path, monkeypatch):
     """A project whose cluster was removed, with two recorded runs; the second one continued the file of the first."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / ".env").write_text("COMPOSE_PROJECT_NAME=lab\n")
@@ -126,13 +124,13 @@ def gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize("line", [1, 9])
-def test_after_down_the_recorded_runs_explain_each_line(gone: Path, line: int) -> None:
+def test_after_down_the_recorded_runs_explain_each_line(gone, line):
     done = votesync("explain", line)
     assert "was proposed by node 0" in done.stdout
     assert "recorded run 2026-11-24T01-00-00Z" in done.stderr
 
 
-def test_after_down_the_last_run_is_drawn(gone: Path) -> None:
+def test_after_down_the_last_run_is_drawn(gone):
     assert rounds_drawn() == {3}
     votesync("report", "--markdown", "report.md")
     page = (gone / "report.md").read_text("utf-8")
@@ -140,7 +138,7 @@ def test_after_down_the_last_run_is_drawn(gone: Path) -> None:
     assert "The file was started in run 2026-11-24T00-00-00Z" in page
 
 
-def test_torn_and_foreign_lines_are_skipped(run: Path) -> None:
+def test_torn_and_foreign_lines_are_skipped(run):
     log = run / "votes" / "cluster_sync_1.log"
     log.write_text("Traceback (most recent call last):\n" + log.read_text("utf-8") + '{"ts": 1, "ev', "utf-8")
     history = run / "history" / "client_3.jsonl"
@@ -149,7 +147,7 @@ def test_torn_and_foreign_lines_are_skipped(run: Path) -> None:
     votesync("timeline", "--run", run, "--clients")
 
 
-def test_diagrams_are_written_atomically_and_reported_on_stderr(run: Path, tmp_path: Path) -> None:
+def test_diagrams_are_written_atomically_and_reported_on_stderr(run, tmp_path):
     files = {kind: tmp_path / f"out.{kind}" for kind in ("svg", "html", "shiviz")}
     done = votesync("timeline", "--run", run, *(word for kind, path in files.items() for word in (f"--{kind}", path)))
     assert done.stdout == ""
@@ -162,23 +160,23 @@ def test_diagrams_are_written_atomically_and_reported_on_stderr(run: Path, tmp_p
     ("rounds", "code", "says"),
     [("70-90", 3, "rounds 2 to 6"), ("5", 3, "cover rounds 5"), *((text, 2, "10..20") for text in ("x", "..", "", "4..x"))],
 )
-def test_rounds_that_are_not_there_are_no_empty_page(run: Path, rounds: str, code: int, says: str) -> None:
+def test_rounds_that_are_not_there_are_no_empty_page(run, rounds, code, says):
     done = votesync("timeline", "--run", run, "--rounds", rounds, "--html", run / "page.html", code=code)
     assert says in done.stderr
     assert not (run / "page.html").exists()
 
 
 @pytest.mark.parametrize(("rounds", "kept"), [("3..4", {3, 4}), ("4", {4}), ("4..", {4, 6}), ("..3", {2, 3})])
-def test_a_range_of_rounds_can_be_selected(run: Path, rounds: str, kept: set[int]) -> None:
+def test_a_range_of_rounds_can_be_selected(run, rounds, kept):
     assert rounds_drawn("--run", run, "--rounds", rounds) == kept
 
 
-def test_the_last_rounds_can_be_selected(run: Path) -> None:
+def test_the_last_rounds_can_be_selected(run):
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
     votesync("timeline", "--run", run, "-n", 0, code=2)
 
 
-def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(tmp_path: Path) -> None:
+def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(tmp_path):
     """The logs are read one after the other: that of a follower has votes on newer rounds."""
     maker = story()
     for index in range(7, 20):
@@ -188,12 +186,12 @@ def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
 
 
-def test_no_color_and_plain_print_plain_text(run: Path) -> None:
+def test_no_color_and_plain_print_plain_text(run):
     assert "\x1b" not in votesync("timeline", "--run", run).stdout
     assert votesync("timeline", "--run", run, "--plain").stdout.isascii()
 
 
-def test_an_invalid_verdict_is_rejected(run: Path, tmp_path: Path) -> None:
+def test_an_invalid_verdict_is_rejected(run, tmp_path):
     verdict = tmp_path / "verdict.jsonl"
     verdict.write_text("{}\n", "utf-8")
     done = votesync("timeline", "--run", run, "--verdict", verdict, code=2)
@@ -201,7 +199,7 @@ def test_an_invalid_verdict_is_rejected(run: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("number", "code"), [(None, 0), (signal.SIGINT, 130), (signal.SIGTERM, -15), (signal.SIGHUP, -1)])
-def test_a_terminal_gets_a_scrollable_view_and_is_restored_after_q_or_a_signal(run: Path, number, code: int) -> None:
+def test_a_terminal_gets_a_scrollable_view_and_is_restored_after_q_or_a_signal(run, number, code):
     leading, following = pty.openpty()
     before = termios.tcgetattr(following)
     environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "NO_COLOR": "", "PYTHONPATH": str(ROOT)}

@@ -1,9 +1,5 @@
 """Disks that an operator slows down or lets fail: only what a real disk would hold up is held up."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
 from node_runtime.clock import steady_ticks
@@ -13,7 +9,7 @@ from node_runtime.errors import FileDiskError
 from tests.component.disk_bench import make_rounds, open_journal
 
 
-def test_a_slow_fsync_delays_the_journal_until_the_fault_ends(tmp_path: Path) -> None:
+def test_a_slow_fsync_delays_the_journal_until_the_fault_ends(tmp_path):
     disks = Disks()
     journal, _ = open_journal(disks.journal, str(tmp_path))
     disks.disturb(30_000, fails=False)
@@ -25,7 +21,7 @@ def test_a_slow_fsync_delays_the_journal_until_the_fault_ends(tmp_path: Path) ->
     journal.close()
 
 
-def test_rule_45_a_failed_sync_of_the_shared_file_is_reported_and_the_next_succeeds(tmp_path: Path) -> None:
+def test_rule_45_a_failed_sync_of_the_shared_file_is_reported_and_the_next_succeeds(tmp_path):
     disks = Disks()
     file = SharedFile.open(disks.shared, str(tmp_path))
     disks.disturb(0, fails=True)

@@ -1,7 +1,5 @@
 """Following logs: threads, queues and pipes, with the log lines of a fictitious cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -48,21 +46,21 @@ def show_to(output: Kept, keep: int | None = None) -> Show:
     return Show(VoteStream(range(3)), Selection(), output, LastRounds(keep))
 
 
-def test_all_events_are_read_and_other_lines_are_skipped() -> None:
+def test_all_events_are_read_and_other_lines_are_skipped():
     kept = Kept()
     lines = [LogLine("cluster_sync_1", "Traceback: no event"), *made(5)]
     assert read_all(iter(lines), show_to(kept)) == 0
     assert kept.rounds() == [2, 3, 4, 5, 6]
 
 
-def test_an_empty_result_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_empty_result_is_reported(capsys):
     kept = Kept()
     show = Show(VoteStream(range(3)), Selection(events=frozenset({"timeout"})), kept, LastRounds(None))
     assert read_all(iter(made()), show) == 0
     assert (kept.rounds(), capsys.readouterr().err) == ([], "No matching rounds or events.\n")
 
 
-def test_the_number_of_last_rounds_is_respected_while_new_ones_are_written() -> None:
+def test_the_number_of_last_rounds_is_respected_while_new_ones_are_written():
     kept = Kept()
     show = show_to(kept, 2)
     show.began = 0.0  # whatever the logs say was written after `tail` began
@@ -71,7 +69,7 @@ def test_the_number_of_last_rounds_is_respected_while_new_ones_are_written() -> 
 
 
 @pytest.mark.parametrize(("written", "shown"), [(99, [2, 3, 4]), (5, [2, 3, 4, 6]), (4, [2, 3, 4, 5, 6])])
-def test_rounds_that_were_written_after_the_leaders_log_was_read_are_left_out(written: int, shown: list[int]) -> None:
+def test_rounds_that_were_written_after_the_leaders_log_was_read_are_left_out(written, shown):
     lines = made(5)
     ends = [place for place, line in enumerate(lines) if '"event":"written"' in line.line]
     early = [line for place, line in enumerate(lines) if line.service != "cluster_sync_1" or place <= ends[2]]
@@ -86,7 +84,7 @@ def test_rounds_that_were_written_after_the_leaders_log_was_read_are_left_out(wr
     assert (asked, kept.rounds()) == ([6], shown)
 
 
-def test_following_shows_rounds_before_the_logs_end() -> None:
+def test_following_shows_rounds_before_the_logs_end():
     kept = Kept()
 
     def lines() -> Iterator[LogLine]:
@@ -100,13 +98,13 @@ def test_following_shows_rounds_before_the_logs_end() -> None:
     assert early == [2, 3, 4]
 
 
-def test_the_last_rounds_of_a_finished_run_are_shown() -> None:
+def test_the_last_rounds_of_a_finished_run_are_shown():
     kept = Kept()
     assert follow_logs(iter(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
     assert kept.rounds() == [6, 7]
 
 
-def test_an_engine_failure_is_reported() -> None:
+def test_an_engine_failure_is_reported():
     def lines() -> Iterator[LogLine]:
         yield from made()
         raise EnvironmentFault("The engine went away.", "Start it again.")
@@ -115,7 +113,7 @@ def test_an_engine_failure_is_reported() -> None:
         follow_logs(lines(), show_to(Kept()), Sampler(), sample=True)
 
 
-def test_an_endless_stream_of_lines_does_not_block_the_output() -> None:
+def test_an_endless_stream_of_lines_does_not_block_the_output():
     def lines() -> Iterator[LogLine]:
         while True:
             yield from made(1)
@@ -125,7 +123,7 @@ def test_an_endless_stream_of_lines_does_not_block_the_output() -> None:
     until(lambda: list(reader.lines(0.1)), "a look at the lines to end with some")
 
 
-def test_a_closed_pipe_is_detected() -> None:
+def test_a_closed_pipe_is_detected():
     reading, writing = os.pipe()
     with os.fdopen(writing, "w") as stream:
         assert not reader_is_gone(stream)
@@ -155,7 +153,7 @@ sys.exit(verbs._run(verb, Common(), {}))
 """
 
 
-def test_json_into_head_ends_even_without_new_lines() -> None:
+def test_json_into_head_ends_even_without_new_lines():
     root = Path(__file__).resolve().parents[2]
     with subprocess.Popen(
         [sys.executable, "-c", FOLLOWER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=root, text=True
@@ -168,7 +166,7 @@ def test_json_into_head_ends_even_without_new_lines() -> None:
         assert process.stderr.read() == ""
 
 
-def test_a_recorded_run_ends_quietly_on_a_closed_pipe(tmp_path: Path) -> None:
+def test_a_recorded_run_ends_quietly_on_a_closed_pipe(tmp_path):
     run = story().keep(tmp_path / "run")
     reading, writing = os.pipe()
     os.close(reading)

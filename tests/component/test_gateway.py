@@ -1,7 +1,5 @@
 """The client port with real sockets: limits, deadlines, back-pressure, half-closed clients, the seed's own client."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -16,7 +14,7 @@ import pytest
 
 from node_runtime.net import gateway, inboxes
 from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, ConnectionState
-from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE, Paced
+from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import OneNode
 from tests.component.peer_bench import each_loop
@@ -36,8 +34,8 @@ async def replies(reader: asyncio.StreamReader, count: int) -> list[dict[str, An
     return [json.loads(await reader.readline()) for _ in range(count)]
 
 
-def test_a_conversation_as_in_the_documentation() -> None:
-    async def work() -> None:
+def test_a_conversation_as_in_the_documentation():
+    async def work():
         async with OneNode(node=1) as node:
             reader, writer = await connect(node)
             writer.write(b'{"op":"append","session":"c2","seq":1,"time":368186,"message":"3"}\n')
@@ -52,8 +50,8 @@ def test_a_conversation_as_in_the_documentation() -> None:
     run(work())
 
 
-def test_pipelined_requests_are_answered_after_a_half_close() -> None:
-    async def work() -> None:
+def test_pipelined_requests_are_answered_after_a_half_close():
+    async def work():
         async with OneNode() as node:
             node.is_deciding = False
             reader, writer = await connect(node)
@@ -69,8 +67,8 @@ def test_pipelined_requests_are_answered_after_a_half_close() -> None:
     run(work())
 
 
-def test_the_text_protocol_supports_a_half_close_too() -> None:
-    async def work() -> None:
+def test_the_text_protocol_supports_a_half_close_too():
+    async def work():
         async with OneNode() as node:
             node.is_deciding = False
             reader, writer = await connect(node)
@@ -86,8 +84,8 @@ def test_the_text_protocol_supports_a_half_close_too() -> None:
     run(work())
 
 
-def test_the_first_bytes_may_arrive_one_by_one() -> None:
-    async def work() -> None:
+def test_the_first_bytes_may_arrive_one_by_one():
+    async def work():
         async with OneNode() as node:
             for data, answer in ((b"client/id{2}/timestamp{1}/message{a}", b"comm"), (line(1), b'{"ok')):
                 reader, writer = await connect(node)
@@ -102,8 +100,8 @@ def test_the_first_bytes_may_arrive_one_by_one() -> None:
 
 
 @pytest.mark.parametrize("data", [b"hello\n", b"x" * (4 * MAX_LINE), b"[" * 60_000 + b"\n", b"\x16\x03\x01\n"])
-def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data: bytes) -> None:
-    async def work() -> None:
+def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data):
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             writer.write(data)
@@ -118,8 +116,8 @@ def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data: by
 
 
 @pytest.mark.parametrize("data", [b'{"op":', b"clie", b"client/id{2}/timest"])
-def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data: bytes) -> None:
-    async def work() -> None:
+def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
+    async def work():
         async with OneNode() as node:
             idle_reader, idle = await connect(node)
             reader, writer = await connect(node)
@@ -134,8 +132,8 @@ def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_no
     run(work())
 
 
-def test_rule_52_single_bytes_do_not_extend_the_deadline() -> None:
-    async def work() -> None:
+def test_rule_52_single_bytes_do_not_extend_the_deadline():
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             ended = asyncio.ensure_future(reader.read())
@@ -148,11 +146,11 @@ def test_rule_52_single_bytes_do_not_extend_the_deadline() -> None:
     run(work())
 
 
-def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
     """A program that opens connections and never closes them locks nobody out."""
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 3)
 
-    async def work() -> None:
+    async def work():
         async with OneNode() as node:
             node.is_deciding = False
             waiting, leaked, new = [await connect(node) for _ in range(3)]
@@ -175,10 +173,10 @@ def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monk
     run(work())
 
 
-def test_rule_52_half_lines_together_have_a_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
     monkeypatch.setattr(inboxes, "INBOXES", 200_000)
 
-    async def work() -> None:
+    async def work():
         async with OneNode(half_line_s=LIMIT) as node:
             text = "x" * 16_000
             pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
@@ -236,8 +234,8 @@ def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monke
     run(work())
 
 
-def test_rule_17_a_full_queue_stops_reading_without_loss() -> None:
-    async def work() -> None:
+def test_rule_17_a_full_queue_stops_reading_without_loss():
+    async def work():
         async with OneNode(room=100) as node:
             node.is_deciding = False
             reader, writer = await connect(node)
@@ -306,8 +304,8 @@ def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     run(work())
 
 
-def test_a_client_that_vanishes_leaves_nothing_behind() -> None:
-    async def work() -> None:
+def test_a_client_that_vanishes_leaves_nothing_behind():
+    async def work():
         async with OneNode() as node:
             node.is_deciding = False
             _, writer = await connect(node)
@@ -322,8 +320,8 @@ def test_a_client_that_vanishes_leaves_nothing_behind() -> None:
 
 
 @each_loop
-def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node(loop: str) -> None:
-    async def work() -> None:
+def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node(loop):
+    async def work():
         errors: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         async with OneNode() as node:
@@ -336,8 +334,8 @@ def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_no
     run(work(), loop)
 
 
-def test_close_flushes_pending_replies() -> None:
-    async def work() -> None:
+def test_close_flushes_pending_replies():
+    async def work():
         node = OneNode()
         await node.gateway.start()
         reader, writer = await connect(node)
@@ -350,8 +348,8 @@ def test_close_flushes_pending_replies() -> None:
     run(work())
 
 
-def test_clients_that_are_turned_away_are_let_in_again_later() -> None:
-    async def work() -> None:
+def test_clients_that_are_turned_away_are_let_in_again_later():
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             writer.write(line(1))
@@ -373,8 +371,8 @@ def test_clients_that_are_turned_away_are_let_in_again_later() -> None:
     run(work())
 
 
-def test_a_port_in_use_raises_an_oserror() -> None:
-    async def work() -> None:
+def test_a_port_in_use_raises_an_oserror():
+    async def work():
         async with OneNode() as node:
             other = OneNode(port=node.address.port)
             with pytest.raises(OSError, match="address already in use"):
@@ -392,8 +390,8 @@ async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> 
     return most
 
 
-def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off() -> None:
-    async def work() -> None:
+def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             flood = [await connect(node) for _ in range(16)]
@@ -401,7 +399,7 @@ def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off(
             for _, flooder in flood:
                 flooder.write(b'{"op":"status"}\n' * 2000)  # the kernel takes it at once
 
-            async def append() -> None:
+            async def append():
                 for seq in range(1, 101):
                     writer.write(line(seq))
                     assert (await replies(reader, 1))[0]["ok"]
@@ -416,8 +414,8 @@ def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off(
     run(work())
 
 
-def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered() -> None:
-    async def work() -> None:
+def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             writer.write(b'{"op":"status"}\n' * 300 + line(1))
@@ -430,8 +428,8 @@ def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered() -> None:
     run(work())
 
 
-def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off() -> None:
-    async def work() -> None:
+def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
+    async def work():
         async with OneNode() as node:
             reader, writer = await connect(node)
             writer.write(line(1))
@@ -451,8 +449,8 @@ def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off() 
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_rule_61_connections_are_accepted_a_few_at_a_time(loop: str) -> None:
-    async def work() -> None:
+def test_rule_61_connections_are_accepted_a_few_at_a_time(loop):
+    async def work():
         async with OneNode() as node:
             clients = [socket.create_connection((node.address.host, node.address.port)) for _ in range(100)]
             assert node.gateway.connections == 0
@@ -464,8 +462,8 @@ def test_rule_61_connections_are_accepted_a_few_at_a_time(loop: str) -> None:
     run(work(), loop)
 
 
-def test_rule_61_one_connection_a_message_is_no_flood() -> None:
-    async def work() -> None:
+def test_rule_61_one_connection_a_message_is_no_flood():
+    async def work():
         async with OneNode() as node:
             for number in range(100):
                 reader, writer = await connect(node)
@@ -480,10 +478,10 @@ def test_rule_61_one_connection_a_message_is_no_flood() -> None:
 
 
 @each_loop
-def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing(loop: str) -> None:
+def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing(loop):
     """Clients that come and go quickly make a node careful with new ones; these it has never had."""
 
-    async def work() -> None:
+    async def work():
         async with OneNode() as node:
             address = node.address.host, node.address.port
             for number in range(100):
@@ -500,16 +498,16 @@ def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing(loop: s
 
 
 def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_first_message_only(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+    monkeypatch,
+):
     """After a node's restart, all of its clients connect at once."""
 
-    async def work() -> None:
+    async def work():
         async with OneNode() as node:
             limited: list[bool] = []
             enqueue = node.gateway.pacer.enqueue
 
-            def noted(client: Paced, *, is_limited: bool) -> None:
+            def noted(client, *, is_limited):
                 limited.append(is_limited)
                 enqueue(client, is_limited=is_limited)
 
@@ -551,8 +549,8 @@ def seed_client(number: int, messages: int, address: tuple[str, int], asleep: th
     return answers
 
 
-def test_five_of_the_seeds_clients_at_once() -> None:
-    async def work() -> None:
+def test_five_of_the_seeds_clients_at_once():
+    async def work():
         async with OneNode() as node:
             node.leader = False
             asleep = threading.Event()

@@ -1,11 +1,8 @@
 """Clients of a node that other machines can reach: TLS, and a token."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -24,7 +21,7 @@ from votesync_cli.project.authority import Authority, open_authority
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+def authority(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("doors"), "test")
 
 
@@ -49,8 +46,8 @@ async def say(node: OneNode, context: ssl.SSLContext | None, *requests: bytes) -
 
 
 @each_loop
-def test_a_client_with_credentials_appends_messages_of_every_size(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_a_client_with_credentials_appends_messages_of_every_size(loop, authority):
+    async def main():
         async with (
             guarded(authority) as node,
             Client([node.address], "c", window=64, credentials=credentials_of(authority)) as client,
@@ -66,7 +63,7 @@ def test_a_client_with_credentials_appends_messages_of_every_size(loop: str, aut
 
 
 @each_loop
-def test_rule_87_without_the_token_nothing_is_answered(loop: str, authority: Authority) -> None:
+def test_rule_87_without_the_token_nothing_is_answered(loop, authority):
     append = append_requests("c", 1, [(1, "x")])[0]
     requests = {
         append: "no_token",
@@ -77,7 +74,7 @@ def test_rule_87_without_the_token_nothing_is_answered(loop: str, authority: Aut
         b'{"op":"hello","session":"c","token":"\\ud800"}\n': "wrong_token",
     }
 
-    async def main() -> None:
+    async def main():
         async with guarded(authority) as node:
             for number, (request, code) in enumerate(requests.items(), 1):
                 replies = await say(node, client_context(str(authority.ca)), request, append)
@@ -90,7 +87,7 @@ def test_rule_87_without_the_token_nothing_is_answered(loop: str, authority: Aut
 
 
 @each_loop
-def test_a_client_learns_why_it_is_not_let_in(loop: str, authority: Authority, tmp_path: Path) -> None:
+def test_a_client_learns_why_it_is_not_let_in(loop, authority, tmp_path):
     stranger = credentials_of(open_authority(tmp_path, "test"))
     right = credentials_of(authority)
     cases = {
@@ -99,7 +96,7 @@ def test_a_client_learns_why_it_is_not_let_in(loop: str, authority: Authority, t
         "wrong_authority": Credentials(stranger.tls, right.token),
     }
 
-    async def main() -> None:
+    async def main():
         async with guarded(authority) as node:
             for code, credentials in cases.items():
                 with pytest.raises(ClientProtocolError) as caught:
@@ -110,8 +107,8 @@ def test_a_client_learns_why_it_is_not_let_in(loop: str, authority: Authority, t
 
 
 @each_loop
-def test_a_plain_client_at_a_tls_port_is_refused_with_a_reason(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_a_plain_client_at_a_tls_port_is_refused_with_a_reason(loop, authority):
+    async def main():
         async with guarded(authority) as node:
             for request in (hello_request("c"), b"client/id{2}/timestamp{1}/message{x}"):
                 reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
@@ -123,8 +120,8 @@ def test_a_plain_client_at_a_tls_port_is_refused_with_a_reason(loop: str, author
     run(main(), loop)
 
 
-def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted(authority: Authority) -> None:
-    async def main() -> None:
+def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted(authority):
+    async def main():
         async with OneNode(token_file=str(authority.token)) as node:
             reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
             writer.write(b"client/id{2}/timestamp{1}/message{x}")
@@ -136,8 +133,8 @@ def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted(autho
 
 
 @each_loop
-def test_rule_52_a_handshake_has_a_deadline(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_rule_52_a_handshake_has_a_deadline(loop, authority):
+    async def main():
         async with guarded(authority, 0.3) as node:
             crowd = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(100)]
             for _, writer in crowd[::2]:
@@ -152,8 +149,8 @@ def test_rule_52_a_handshake_has_a_deadline(loop: str, authority: Authority) -> 
 
 
 @each_loop
-def test_rule_52_without_the_token_nobody_keeps_a_connection_open(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_rule_52_without_the_token_nobody_keeps_a_connection_open(loop, authority):
+    async def main():
         credentials = credentials_of(authority)
         async with guarded(authority, 0.3) as node, Client([node.address], "c", credentials=credentials) as client:
             await client.append("a client that was let in may be idle")
@@ -172,12 +169,10 @@ def test_rule_52_without_the_token_nobody_keeps_a_connection_open(loop: str, aut
 
 
 @each_loop
-def test_rule_52_one_connection_too_many_does_not_end_the_node(
-    loop: str, authority: Authority, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_rule_52_one_connection_too_many_does_not_end_the_node(loop, authority, monkeypatch):
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 2)
 
-    async def main() -> None:
+    async def main():
         errors: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         async with guarded(authority) as node:
@@ -192,12 +187,12 @@ def test_rule_52_one_connection_too_many_does_not_end_the_node(
 
 
 @each_loop
-def test_a_flood_of_wrong_tokens_stops_no_client(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_a_flood_of_wrong_tokens_stops_no_client(loop, authority):
+    async def main():
         context = client_context(str(authority.ca))
         async with guarded(authority) as node, Client([node.address], "c", credentials=credentials_of(authority)) as client:
 
-            async def guess() -> None:
+            async def guess():
                 for number in range(20):
                     replies = await say(node, context, hello_request("c", token=f"{number:043}"))
                     assert replies[0]["code"] == "wrong_token"
@@ -212,7 +207,7 @@ def test_a_flood_of_wrong_tokens_stops_no_client(loop: str, authority: Authority
     run(main(), loop)
 
 
-def test_a_token_that_could_be_guessed_is_not_taken(tmp_path: Path) -> None:
+def test_a_token_that_could_be_guessed_is_not_taken(tmp_path):
     (tmp_path / "token").write_text("secret\n")
     with pytest.raises(Exception, match="could be guessed"):
         read_token(str(tmp_path / "token"))

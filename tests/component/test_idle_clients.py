@@ -1,24 +1,17 @@
 """What is said when all clients have finished, and nothing new can be seen."""
 
-from __future__ import annotations
-
 import threading
-from collections.abc import Iterator
-from pathlib import Path
-
-import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_follow import Kept, made, show_to
 from tests.projects import generated
 from tests.waiting import LIMIT
-from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.views.follow import follow_logs
 from votesync_cli.votes.sampling import Sampler
 
 
-def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path: Path) -> None:
+def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):
     engine, project = MemoryEngine(), generated(tmp_path, 2, clients=2)
     assert why_quiet(engine, project) == "", "they are not created yet"
     for service in project.services:
@@ -32,24 +25,24 @@ def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path: Path) -> No
     assert why_quiet(engine, project) == "No client is running (1 of 2 have finished)."
 
 
-def test_without_clients_only_sending_is_suggested(tmp_path: Path) -> None:
+def test_without_clients_only_sending_is_suggested(tmp_path):
     advice = how_to_go_on(MemoryEngine(), generated(tmp_path, 2, clients=0))
     assert advice.startswith("This cluster has no clients.")
     assert "votesync send" in advice
     assert "start clients" not in advice
 
 
-def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
     asked = threading.Semaphore(0)
     every = made(4)
     last = next(place for place, line in enumerate(every) if '"event":"ballot"' in line.line and '"round":5' in line.line)
 
-    def lines() -> Iterator[LogLine]:
+    def lines():
         for part in every[:last], every[last:]:
             yield from part
             assert asked.acquire(timeout=LIMIT)
 
-    def why() -> str:
+    def why():
         asked.release()
         return "All have finished."
 

@@ -1,9 +1,5 @@
 """Faults in an in-memory cluster of five nodes, which use the real fault code for their links."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
@@ -14,7 +10,7 @@ from votesync_cli.project.compose_file import ComposeProject
 
 
 @pytest.fixture
-def lab(project: ComposeProject) -> MemoryEngine:
+def lab(project):
     return MemoryEngine(project, project.nodes, leader=3)
 
 
@@ -22,7 +18,7 @@ def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str,
     return inject.inject_into(lab, project, words, None, None).page
 
 
-def test_a_new_partition_replaces_the_previous_one(lab: MemoryEngine, project: ComposeProject) -> None:
+def test_a_new_partition_replaces_the_previous_one(lab, project):
     fault(lab, project, "partition", "0,1/2,3,4")
     assert lab.reached(project, 0) == {1}
     shown = fault(lab, project, "partition", "leader")
@@ -33,14 +29,14 @@ def test_a_new_partition_replaces_the_previous_one(lab: MemoryEngine, project: C
     assert {tuple(row["from"]) for row in rows} == {(3,), (0, 1, 2, 4)}
 
 
-def test_a_partition_leaves_cuts_of_single_links_alone(lab: MemoryEngine, project: ComposeProject) -> None:
+def test_a_partition_leaves_cuts_of_single_links_alone(lab, project):
     fault(lab, project, "cut", "0:1")
     fault(lab, project, "partition", "0,1/2,3,4")
     fault(lab, project, "partition", "4")
     assert lab.reached(project, 0) == {2, 3}
 
 
-def test_a_partition_without_a_majority_is_a_warning(lab: MemoryEngine, project: ComposeProject) -> None:
+def test_a_partition_without_a_majority_is_a_warning(lab, project):
     assert "so nothing can be decided" in fault(lab, project, "partition", "0,1/2,3/4")[-1]
     lab.kill(project, "cluster_sync_5")
     shown = fault(lab, project, "partition", "0,1/2,3,4")
@@ -48,7 +44,7 @@ def test_a_partition_without_a_majority_is_a_warning(lab: MemoryEngine, project:
     assert shown[-1] == "Skipped node 4: not running."
 
 
-def test_healing_some_kinds_leaves_the_others(lab: MemoryEngine, project: ComposeProject) -> None:
+def test_healing_some_kinds_leaves_the_others(lab, project):
     fault(lab, project, "delay", "1", "80ms")
     fault(lab, project, "cut", "0:1")
     assert inject.heal_nodes(lab, project, ["cut"]).page == ("Healed cut.",)
@@ -58,6 +54,6 @@ def test_healing_some_kinds_leaves_the_others(lab: MemoryEngine, project: Compos
     assert inject.heal_nodes(lab, project, []).changed is False
 
 
-def test_without_fault_injection_no_node_is_contacted(tmp_path: Path, lab: MemoryEngine) -> None:
+def test_without_fault_injection_no_node_is_contacted(tmp_path, lab):
     with pytest.raises(CommandFailed, match="Fault injection is off"):
         fault(lab, generated(tmp_path, 5, faults=False), "cut", "0:1")

@@ -1,9 +1,6 @@
 """The journal on real files and on the simulated disk: it returns exactly what was stored."""
 
-from __future__ import annotations
-
 import random
-from pathlib import Path
 
 import pytest
 
@@ -17,11 +14,11 @@ from tests.component.disk_bench import SEGMENT, TAG, Bench, OsBench, SimBench, f
 
 
 @pytest.fixture(params=["os", "sim"])
-def bench(request: pytest.FixtureRequest, tmp_path: Path) -> Bench:
+def bench(request, tmp_path):
     return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
 
 
-def test_a_new_journal_is_fresh_until_something_is_promised(bench: Bench) -> None:
+def test_a_new_journal_is_fresh_until_something_is_promised(bench):
     for _ in range(2):
         journal, replayed = open_journal(bench.mount(), bench.root)
         assert journal.fresh
@@ -37,7 +34,7 @@ def test_a_new_journal_is_fresh_until_something_is_promised(bench: Bench) -> Non
     journal.close()
 
 
-def test_rounds_and_hints_survive_a_restart(bench: Bench) -> None:
+def test_rounds_and_hints_survive_a_restart(bench):
     rounds = make_rounds(20)
     fill(bench.mount(), bench.root, rounds)
     journal, replayed = open_journal(bench.mount(), bench.root)
@@ -47,7 +44,7 @@ def test_rounds_and_hints_survive_a_restart(bench: Bench) -> None:
     journal.close()
 
 
-def test_rule_01_term_and_vote_survive(bench: Bench) -> None:
+def test_rule_01_term_and_vote_survive(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     for state in (HardState(3, None), HardState(3, 2), HardState(7, None, True)):
         journal.save_state(state)
@@ -57,14 +54,14 @@ def test_rule_01_term_and_vote_survive(bench: Bench) -> None:
     journal.close()
 
 
-def test_rule_05_a_term_never_decreases(bench: Bench) -> None:
+def test_rule_05_a_term_never_decreases(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(3, 1))
     with pytest.raises(AssertionError, match="rule 5"):
         journal.save_state(HardState(2, 1))
 
 
-def test_rule_22_a_gap_in_the_journal_is_rejected(bench: Bench) -> None:
+def test_rule_22_a_gap_in_the_journal_is_rejected(bench):
     rounds = make_rounds(3)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.append(0, rounds[:1], 0, 0)
@@ -72,7 +69,7 @@ def test_rule_22_a_gap_in_the_journal_is_rejected(bench: Bench) -> None:
         journal.append(2, rounds[2:], 0, 0)
 
 
-def test_rule_23_the_stored_decided_index_is_never_above_the_last_round(bench: Bench) -> None:
+def test_rule_23_the_stored_decided_index_is_never_above_the_last_round(bench):
     rounds = make_rounds(5)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
@@ -91,7 +88,7 @@ def plant(bench: Bench, frame: bytes, place: int) -> None:
     bench.put(path, data[:place] + frame + data[place + len(frame) :])
 
 
-def test_superseding_frames_replace_earlier_rounds(bench: Bench) -> None:
+def test_superseding_frames_replace_earlier_rounds(bench):
     first = make_rounds(10)
     second = make_rounds(3, after=first[5], term=2)
     third = make_rounds(6, after=second[0], term=3)
@@ -113,7 +110,7 @@ def test_superseding_frames_replace_earlier_rounds(bench: Bench) -> None:
     journal.close()
 
 
-def test_reads_over_superseded_rounds_in_many_segments(bench: Bench) -> None:
+def test_reads_over_superseded_rounds_in_many_segments(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(50))
     live = make_rounds(5, text="x" * 3000)
@@ -138,7 +135,7 @@ def test_reads_over_superseded_rounds_in_many_segments(bench: Bench) -> None:
     journal.close()
 
 
-def test_a_frame_larger_than_a_segment_gets_a_larger_one(bench: Bench) -> None:
+def test_a_frame_larger_than_a_segment_gets_a_larger_one(bench):
     small = make_rounds(3)
     large = make_rounds(3, after=small[-1], messages=300, text="y" * 400)
     after = make_rounds(3, after=large[-1])
@@ -150,7 +147,7 @@ def test_a_frame_larger_than_a_segment_gets_a_larger_one(bench: Bench) -> None:
     journal.close()
 
 
-def test_rule_27_a_second_process_is_rejected(bench: Bench) -> None:
+def test_rule_27_a_second_process_is_rejected(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     with pytest.raises(JournalError, match="in use"):
         open_journal(bench.mount(), bench.root)
@@ -158,7 +155,7 @@ def test_rule_27_a_second_process_is_rejected(bench: Bench) -> None:
     open_journal(bench.mount(), bench.root)[0].close()
 
 
-def test_rule_27_another_cluster_or_node_is_refused(bench: Bench) -> None:
+def test_rule_27_another_cluster_or_node_is_refused(bench):
     fill(bench.mount(), bench.root, make_rounds(2))
     with pytest.raises(JournalError, match="another cluster"):
         open_journal(bench.mount(), bench.root, tag=b"cluster2")
@@ -167,7 +164,7 @@ def test_rule_27_another_cluster_or_node_is_refused(bench: Bench) -> None:
     open_journal(bench.mount(), bench.root)[0].close()
 
 
-def test_rule_27_a_foreign_segment_is_refused(bench: Bench) -> None:
+def test_rule_27_a_foreign_segment_is_refused(bench):
     fill(bench.mount(), bench.root, make_rounds(2))
     other = SimBench(2)
     journal, _ = open_journal(other.mount(), other.root, tag=b"cluster2")
@@ -177,7 +174,7 @@ def test_rule_27_a_foreign_segment_is_refused(bench: Bench) -> None:
         open_journal(bench.mount(), bench.root)
 
 
-def test_rule_28_a_missing_file_stops_the_node(bench: Bench) -> None:
+def test_rule_28_a_missing_file_stops_the_node(bench):
     fill(bench.mount(), bench.root, make_rounds(2))
     state, segment = f"{bench.root}/state", f"{bench.root}/journal/00000001.log"
     kept = bench.get(state)
@@ -195,9 +192,7 @@ def test_rule_28_a_missing_file_stops_the_node(bench: Bench) -> None:
 
 @pytest.mark.parametrize("lost", ["state", "journal/00000001.log"])
 @pytest.mark.parametrize("is_replaced", [True, False])
-def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_nothing_more(
-    bench: Bench, lost: str, is_replaced: bool
-) -> None:
+def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_nothing_more(bench, lost, is_replaced):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
     journal.append(0, make_rounds(1), 0, 0)
@@ -215,7 +210,7 @@ def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_not
     journal.close()
 
 
-def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench: Bench) -> None:
+def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench):
     """Its disk was full at the first start, so there is no segment yet; then a bit of the watermark changed."""
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.close()
@@ -229,7 +224,7 @@ def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench: Benc
 
 
 @pytest.mark.parametrize("name", ["state", "promised", "journal/00000001.log"])
-def test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one(bench: Bench, name: str) -> None:
+def test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one(bench, name):
     """Its checksum is not where this version looks for it."""
     fill(bench.mount(), bench.root, make_rounds(2))
     path = f"{bench.root}/{name}"
@@ -242,7 +237,7 @@ def test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one(bench: Bench, 
         open_journal(bench.mount(), bench.root)
 
 
-def test_a_damaged_version_number_is_damage(bench: Bench) -> None:
+def test_a_damaged_version_number_is_damage(bench):
     fill(bench.mount(), bench.root, make_rounds(2))
     for path in (f"{bench.root}/state", f"{bench.root}/journal/00000001.log"):
         data = bytearray(bench.get(path))
@@ -251,7 +246,7 @@ def test_a_damaged_version_number_is_damage(bench: Bench) -> None:
     assert open_journal(bench.mount(), bench.root)[0].recovering
 
 
-def test_rule_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench: Bench) -> None:
+def test_rule_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench):
     fill(bench.mount(), bench.root, make_rounds(2))
     path = f"{bench.root}/state"
     good = bench.get(path)
@@ -266,7 +261,7 @@ def test_rule_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench:
         open_journal(bench.mount(), bench.root)
 
 
-def test_an_outdated_state_file_is_detected(bench: Bench) -> None:
+def test_an_outdated_state_file_is_detected(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     old = bench.get(f"{bench.root}/state")
     journal.save_state(HardState(2, 1))
@@ -277,7 +272,7 @@ def test_an_outdated_state_file_is_detected(bench: Bench) -> None:
         open_journal(bench.mount(), bench.root)
 
 
-def test_a_valid_frame_after_a_gap_stops_replay(bench: Bench) -> None:
+def test_a_valid_frame_after_a_gap_stops_replay(bench):
     """Rule 22: such a frame can only come from a bug, so the test writes it itself."""
     rounds = make_rounds(4)
     end = fill(bench.mount(), bench.root, rounds[:2])[-1]
@@ -287,7 +282,7 @@ def test_a_valid_frame_after_a_gap_stops_replay(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_reads_find_every_live_round_after_cuts_of_any_depth(seed: int) -> None:
+def test_reads_find_every_live_round_after_cuts_of_any_depth(seed):
     """Shallow and deep cuts over many segments; a read from any round gives the live ones, before and after a restart."""
     rng = random.Random(seed)
     bench = SimBench(seed)

@@ -1,11 +1,8 @@
 """Every kind of damage to a journal: torn writes are truncated (rule 20), corruption makes the node recover (rule 21)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 
@@ -21,7 +18,7 @@ MEMBER_BYTES = 19  # of a member without an address
 
 
 @pytest.fixture(params=["os", "sim"])
-def bench(request: pytest.FixtureRequest, tmp_path: Path) -> Bench:
+def bench(request, tmp_path):
     return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
 
 
@@ -60,7 +57,7 @@ def check(bench: Bench, rounds: list[Round], kept: int, recovering: bool) -> Non
     journal.close()
 
 
-def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench: Bench) -> None:
+def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench):
     """Going back to an older version must not cost rounds: to it, this one is neither torn nor damaged."""
     rounds = make_rounds(2)
     known = encode_member_round(rounds[-1], rounds[-1].term, (Member(0, ANY_JOURNAL, True),))
@@ -73,7 +70,7 @@ def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench: Bench
     assert not broken_files(bench)
 
 
-def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench: Bench) -> None:
+def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench):
     rounds = make_rounds(4)
     ends = fill(bench.mount(), bench.root, rounds)
     path = segment(bench)
@@ -96,7 +93,7 @@ def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench: Bench) -> None:
             bench.remove(f"{bench.root}/journal/{name}")
 
 
-def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench: Bench) -> None:
+def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
     rounds = make_rounds(4, messages=40)
     ends = fill(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -107,7 +104,7 @@ def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench: Bench) 
     assert len(broken_files(bench)) == 1
 
 
-def test_rule_21_a_torn_promised_tail_is_corruption(bench: Bench) -> None:
+def test_rule_21_a_torn_promised_tail_is_corruption(bench):
     rounds = make_rounds(4)
     ends = fill(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -115,7 +112,7 @@ def test_rule_21_a_torn_promised_tail_is_corruption(bench: Bench) -> None:
     check(bench, rounds, 3, recovering=True)
 
 
-def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench: Bench) -> None:
+def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench):
     rounds = make_rounds(4)
     ends = [64, *fill(bench.mount(), bench.root, rounds)]
     path = segment(bench)
@@ -134,7 +131,7 @@ def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench: Bench) -> None
             journal.close()
 
 
-def test_rule_21_corruption_with_an_old_watermark_is_detected_by_the_next_frame(bench: Bench) -> None:
+def test_rule_21_corruption_with_an_old_watermark_is_detected_by_the_next_frame(bench):
     rounds = make_rounds(4)
     ends = fill(bench.mount(), bench.root, rounds)
     bench.put(f"{bench.root}/promised", encode_promised(Owner(TAG, 0).seed, 0))
@@ -161,7 +158,7 @@ def flip_header(data: bytes) -> bytes:
 
 @pytest.mark.parametrize("damage", [truncate_in_frame, zero_sector, empty, flip_header])
 @pytest.mark.parametrize("number", [1, 2, 3])
-def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench: Bench, damage: Damage, number: int) -> None:
+def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench, damage, number):
     rounds = make_rounds(60, text="z" * 1500)
     fill(bench.mount(), bench.root, rounds)
     assert len(bench.names(f"{bench.root}/journal")) >= 3
@@ -182,7 +179,7 @@ def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench: Bench
     assert open_journal(bench.mount(), bench.root)[1].rounds == rounds
 
 
-def test_rule_21_a_missing_middle_segment_is_corruption(bench: Bench) -> None:
+def test_rule_21_a_missing_middle_segment_is_corruption(bench):
     rounds = make_rounds(60, text="z" * 1500)
     fill(bench.mount(), bench.root, rounds)
     bench.remove(segment(bench, 2))
@@ -194,7 +191,7 @@ def test_rule_21_a_missing_middle_segment_is_corruption(bench: Bench) -> None:
     journal.close()
 
 
-def test_rule_21_swapped_records_are_detected(bench: Bench) -> None:
+def test_rule_21_swapped_records_are_detected(bench):
     rounds = make_rounds(5)
     ends = fill(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -204,7 +201,7 @@ def test_rule_21_swapped_records_are_detected(bench: Bench) -> None:
     check(bench, rounds, 1, recovering=True)
 
 
-def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench: Bench) -> None:
+def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
     rounds = make_rounds(6)
     fill(bench.mount(), bench.root, rounds[:3])
     old = bench.get(segment(bench))
@@ -216,14 +213,14 @@ def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench: Bench
     check(bench, rounds, 3, recovering=True)
 
 
-def test_rule_21_without_a_watermark_any_damage_counts_as_corruption(bench: Bench) -> None:
+def test_rule_21_without_a_watermark_any_damage_counts_as_corruption(bench):
     rounds = make_rounds(3)
     fill(bench.mount(), bench.root, rounds)
     bench.remove(f"{bench.root}/promised")
     check(bench, rounds, 3, recovering=True)
 
 
-def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench: Bench) -> None:
+def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench):
     rounds = make_rounds(3)
     fill(bench.mount(), bench.root, rounds)
     bench.put(segment(bench, 2), b"rubbish")
@@ -231,7 +228,7 @@ def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench: Bench) 
     assert broken_files(bench) == ["00000002.log.broken"]
 
 
-def test_rule_19_a_length_beyond_the_segment_takes_no_memory(bench: Bench) -> None:
+def test_rule_19_a_length_beyond_the_segment_takes_no_memory(bench):
     rounds = make_rounds(3)
     ends = fill(bench.mount(), bench.root, rounds)
     data = bytearray(bench.get(segment(bench)))
@@ -242,7 +239,7 @@ def test_rule_19_a_length_beyond_the_segment_takes_no_memory(bench: Bench) -> No
         assert bench.disk.largest_read <= 2 * 1024 * 1024
 
 
-def test_damage_at_run_time_stops_the_reader(bench: Bench) -> None:
+def test_damage_at_run_time_stops_the_reader(bench):
     rounds = make_rounds(60, text="z" * 1500)
     fill(bench.mount(), bench.root, rounds)
     journal, _ = open_journal(bench.mount(), bench.root)

@@ -1,12 +1,9 @@
 """The journal on a disk that crashes, is full, or fails: promised data survives, and other data is never half there."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -74,7 +71,7 @@ class Session:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_a_crash_loses_no_promised_data(seed: int) -> None:
+def test_a_crash_loses_no_promised_data(seed):
     """The power fails repeatedly at random calls. Each time, the node must still have everything it promised."""
     session = Session(seed)
     for _ in range(6):
@@ -90,7 +87,7 @@ def open_state(bench: SimBench) -> HardState:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_crash_during_creation_leaves_a_fresh_journal(seed: int) -> None:
+def test_a_crash_during_creation_leaves_a_fresh_journal(seed):
     for after in range(1, 30):
         bench = SimBench(seed)
         kind = random.Random(seed * 100 + after).choice(("open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"))
@@ -108,7 +105,7 @@ def test_a_crash_during_creation_leaves_a_fresh_journal(seed: int) -> None:
 
 @pytest.mark.parametrize("kind", ["open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"])
 @pytest.mark.parametrize("after", range(1, 14))
-def test_a_crash_during_recovery_is_recoverable(kind: str, after: int) -> None:
+def test_a_crash_during_recovery_is_recoverable(kind, after):
     """Rule 21: `recovering` is durable before anything is truncated, so a second crash cannot hide the corruption."""
     bench = SimBench(after)
     rounds = make_rounds(60, text="z" * 1500)
@@ -132,7 +129,7 @@ def test_a_crash_during_recovery_is_recoverable(kind: str, after: int) -> None:
 
 
 @pytest.mark.parametrize("kind", ["pwrite", "fdatasync"])
-def test_rule_24_a_failed_write_is_never_retried(kind: str) -> None:
+def test_rule_24_a_failed_write_is_never_retried(kind):
     bench = SimBench(3)
     rounds = make_rounds(4)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -151,7 +148,7 @@ def test_rule_24_a_failed_write_is_never_retried(kind: str) -> None:
     assert len(bench.disk.calls) == calls
 
 
-def test_rule_24_a_restart_rewrites_the_uncertain_tail() -> None:
+def test_rule_24_a_restart_rewrites_the_uncertain_tail():
     """After a failed fsync the page cache shows bytes that the disk does not have, and says that they are clean."""
     bench = SimBench(4)
     rounds = make_rounds(3)
@@ -171,7 +168,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_tail() -> None:
     assert not journal.recovering
 
 
-def test_rule_24_a_restart_rewrites_the_uncertain_vote() -> None:
+def test_rule_24_a_restart_rewrites_the_uncertain_vote():
     bench = SimBench(5)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -184,7 +181,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_vote() -> None:
     assert open_state(bench) == HardState(4, 2)
 
 
-def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues() -> None:
+def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues():
     bench = SimBench(6)
     storage = bench.disk.mount()
     rounds = make_rounds(200, text="w" * 900)
@@ -193,7 +190,7 @@ def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues(
     bench.disk.fail("pwrite", errno.ENOSPC, after=17)
     stored = 0
 
-    def store() -> None:
+    def store():
         nonlocal stored
         for round_ in rounds:
             journal.append(round_.index - 1, (round_,), 0, 0)
@@ -211,7 +208,7 @@ def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues(
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EDQUOT])
-def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(error: int) -> None:
+def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(error):
     bench = SimBench(6)
     rounds = make_rounds(200, text="w" * 900)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -234,7 +231,7 @@ def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(erro
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_rule_25_short_writes_are_completed(seed: int) -> None:
+def test_rule_25_short_writes_are_completed(seed):
     bench = SimBench(seed)
     rounds = make_rounds(30)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -250,7 +247,7 @@ def test_rule_25_short_writes_are_completed(seed: int) -> None:
     assert not journal.recovering
 
 
-def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use() -> None:
+def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use():
     bench = SimBench(8)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
@@ -266,7 +263,7 @@ def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use() -> None:
     assert open_journal(bench.mount(), bench.root)[1].rounds == rounds
 
 
-def test_an_append_is_one_write_and_one_fdatasync() -> None:
+def test_an_append_is_one_write_and_one_fdatasync():
     bench = SimBench(9)
     journal, _ = open_journal(bench.mount(), bench.root)
     rounds = make_rounds(3)
@@ -279,7 +276,7 @@ def test_an_append_is_one_write_and_one_fdatasync() -> None:
     ]
 
 
-def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durable() -> None:
+def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durable():
     bench = SimBench(13)
     journal, _ = open_journal(bench.mount(), bench.root)
     bench.disk.calls.clear()
@@ -287,7 +284,7 @@ def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durab
     assert [kind for kind, _ in bench.disk.calls] == ["pwrite", "fdatasync"] * 2
 
 
-def test_a_failed_open_releases_every_handle_and_the_lock() -> None:
+def test_a_failed_open_releases_every_handle_and_the_lock():
     bench = SimBench(10)
     open_journal(bench.mount(), bench.root)[0].close()
     storage = bench.disk.mount()
@@ -300,7 +297,7 @@ def test_a_failed_open_releases_every_handle_and_the_lock() -> None:
     open_journal(bench.mount(), bench.root)[0].close()
 
 
-def test_a_kill_preserves_written_data_and_releases_the_lock() -> None:
+def test_a_kill_preserves_written_data_and_releases_the_lock():
     bench = SimBench(11)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -310,7 +307,7 @@ def test_a_kill_preserves_written_data_and_releases_the_lock() -> None:
     assert open_journal(bench.mount(), bench.root)[0].last_index == 5
 
 
-def test_replay_keeps_memory_flat() -> None:
+def test_replay_keeps_memory_flat():
     """The index has an entry per 64 KiB of journal and replay holds no rounds."""
     bench = SimBench(12)
     journal, _ = open_journal(bench.mount(), bench.root, segment=4 * SEGMENT)
@@ -329,10 +326,10 @@ def test_replay_keeps_memory_flat() -> None:
     assert len(journal._map) <= entries
 
 
-def test_rule_24_a_node_whose_disk_has_failed_says_nothing_more(tmp_path: Path) -> None:
+def test_rule_24_a_node_whose_disk_has_failed_says_nothing_more(tmp_path):
     """Its log in memory is ahead of its journal; another vote before the process ends would promise what is lost."""
 
-    async def work() -> None:
+    async def work():
         errors: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         mine, other, clients = free_addresses(3).values()

@@ -1,7 +1,5 @@
 """The map of the journal against a plain list of all frames."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 
@@ -18,7 +16,7 @@ class Stored(NamedTuple):
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_the_map_agrees_with_a_plain_list(seed: int) -> None:
+def test_the_map_agrees_with_a_plain_list(seed):
     """A find starts at most 64 KiB before the live frame, and a replaced round is never live."""
     rng = random.Random(seed)
     known = RoundMap()
@@ -54,7 +52,7 @@ def live_numbers(live: dict[int, Stored]) -> set[int]:
     return {held.number for held in live.values()}
 
 
-def test_many_frames_need_only_a_few_entries() -> None:
+def test_many_frames_need_only_a_few_entries():
     known = RoundMap()
     for number in range(1, 100_001):
         known.add(number, number, 1, number * 500, 500)

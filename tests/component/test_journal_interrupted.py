@@ -3,8 +3,6 @@
 Found by the simulator: a restart takes for granted what it sees, but a name that no fsync covered is not there for good.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 
@@ -30,7 +28,7 @@ def append_all(journal: Journal, rounds: list[Round]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed: int) -> None:
+def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
     bench = SimBench(seed)
     rounds = make_rounds(60, text="z" * 1500)
     storage = bench.disk.mount()
@@ -52,7 +50,7 @@ def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed: int) -> N
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed: int) -> None:
+def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed):
     bench = SimBench(seed)
     for after in (2, 1):  # the first process dies at its second one, for the state file; the next one at its first
         storage = bench.disk.mount()
@@ -70,7 +68,7 @@ def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed: int) -> None:
 
 @pytest.mark.parametrize("kind", ["open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"])
 @pytest.mark.parametrize("after", range(1, 12))
-def test_rule_21_an_interrupted_recovery_is_resumed(kind: str, after: int) -> None:
+def test_rule_21_an_interrupted_recovery_is_resumed(kind, after):
     bench = SimBench(after)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -94,7 +92,7 @@ def test_rule_21_an_interrupted_recovery_is_resumed(kind: str, after: int) -> No
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_opening_the_shared_file_syncs_its_name(seed: int) -> None:
+def test_rule_26_opening_the_shared_file_syncs_its_name(seed):
     disk = SimDisk(random.Random(seed))
     first = disk.mount()
     disk.add_directory("/shared")

@@ -1,9 +1,6 @@
 """Faults outlast a restart of their node, and nothing else."""
 
-from __future__ import annotations
-
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -27,7 +24,7 @@ FAULTS: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("request_", FAULTS, ids=lambda fault: fault["kind"])
-def test_a_fault_is_the_same_after_a_restart_less_the_time_that_has_passed(request_: dict[str, Any], tmp_path: Path) -> None:
+def test_a_fault_is_the_same_after_a_restart_less_the_time_that_has_passed(request_, tmp_path):
     path, before, after = str(tmp_path / "faults"), panel(), panel()
     assert before.handle({"op": "fault", **request_}, 100 * SECOND)["applied"]
     keep(path, before.requests(101 * SECOND), 101 * SECOND)
@@ -36,7 +33,7 @@ def test_a_fault_is_the_same_after_a_restart_less_the_time_that_has_passed(reque
     assert len(kept(path, 106 * SECOND)) == ("for_ms" not in request_), "its time is over"
 
 
-def test_a_container_that_was_made_anew_has_none(tmp_path: Path) -> None:
+def test_a_container_that_was_made_anew_has_none(tmp_path):
     path = tmp_path / "faults"
     keep(str(path), FAULTS, 0)
     assert len(kept(str(path), 0)) == 4
@@ -44,7 +41,7 @@ def test_a_container_that_was_made_anew_has_none(tmp_path: Path) -> None:
     assert not kept(str(path), 0)
 
 
-def test_a_node_that_is_down_is_healed_too(tmp_path: Path) -> None:
+def test_a_node_that_is_down_is_healed_too(tmp_path):
     path = tmp_path / "faults"
     keep(str(path), FAULTS, 0)
     forget(str(path), {"cut", "eio"})
@@ -54,7 +51,7 @@ def test_a_node_that_is_down_is_healed_too(tmp_path: Path) -> None:
     forget(str(path))
 
 
-def test_what_another_version_wrote_harms_nobody(tmp_path: Path) -> None:
+def test_what_another_version_wrote_harms_nobody(tmp_path):
     path = tmp_path / "faults"
     keep(str(path), [{"kind": "melt", "from": [0]}, FAULTS[0] | {"from": [0]}], 0)
     assert [rule["kind"] for rule in panel().restore(kept(str(path), 0), 0)] == ["cut"]

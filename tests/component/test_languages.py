@@ -1,7 +1,5 @@
 """The clients in other languages of docs/PROTOCOL.md, which people copy: taken out of the page and run."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -37,8 +35,8 @@ async def start(name: str, directory: Path, *nodes: Address) -> Process:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name: str, tmp_path: Path) -> None:
-    async def work() -> None:
+def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name, tmp_path):
+    async def work():
         async with OneNode() as node, Relay(node) as one, Relay(node) as two:
             node.is_deciding = False
             client = await start(name, tmp_path, one.address, two.address)
@@ -57,8 +55,8 @@ def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_a_line_that_can_never_be_written_ends_the_program(name: str, tmp_path: Path) -> None:
-    async def work() -> None:
+def test_a_line_that_can_never_be_written_ends_the_program(name, tmp_path):
+    async def work():
         async with OneNode() as node:
             client = await start(name, tmp_path, node.address)
             _, complaints = await client.communicate(b"a\n" + b"b" * 20_000 + b"\nc\n")
@@ -69,6 +67,6 @@ def test_a_line_that_can_never_be_written_ends_the_program(name: str, tmp_path: 
     run(work())
 
 
-def test_each_program_is_short() -> None:
+def test_each_program_is_short():
     assert {*PROGRAMS} == {*COMMANDS}
     assert all(program.count("\n") < 20 for program in PROGRAMS.values())

@@ -161,8 +161,8 @@ async def agree(trio: Trio) -> None:
 
 
 @pytest.mark.parametrize(("step", "expected"), [(9, (5, 3)), pytest.param(1, (37, 27), marks=pytest.mark.long)])
-def test_rule_32_directed_graphs_of_three_real_nodes(tmp_path: Path, step: int, expected: tuple[int, int]) -> None:
-    async def work() -> tuple[int, int]:
+def test_rule_32_directed_graphs_of_three_real_nodes(tmp_path, step, expected):
+    async def work():
         async with Trio(tmp_path) as trio:
             counts = await try_graphs(trio, step)
             await asyncio.wait_for(agree(trio), BOUND_S)

@@ -1,7 +1,5 @@
 """`import votesync`: what programs write together, what they know when something fails, and what `verify` finds."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -9,7 +7,6 @@ import os
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -26,13 +23,13 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(tmp_path_factory):
     with Cluster(3, directory=tmp_path_factory.mktemp("log") / "many") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def log(cluster: Cluster) -> Iterator[votesync.Log]:
+def log(cluster):
     with votesync.open(cluster.directory) as log:
         yield log
 
@@ -52,7 +49,7 @@ def run(program: str, directory: Path) -> str:
     return done.stdout
 
 
-def test_an_entry_says_where_it_is_and_everybody_reads_the_same_order(log: votesync.Log, cluster: Cluster) -> None:
+def test_an_entry_says_where_it_is_and_everybody_reads_the_same_order(log, cluster):
     one = log.append("paid 12.50")
     many = log.append_all(f"line {number}" for number in range(500))
     assert [entry.seq for entry in (one, *many)] == list(range(1, 502))
@@ -62,7 +59,7 @@ def test_an_entry_says_where_it_is_and_everybody_reads_the_same_order(log: votes
     assert (own[0].time, own[0].offset, own[0].node) == (one.time, one.offset, one.node)
 
 
-def test_threads_share_a_log_and_futures_keep_their_order(log: votesync.Log) -> None:
+def test_threads_share_a_log_and_futures_keep_their_order(log):
     with ThreadPoolExecutor(8) as pool:
         entries = list(pool.map(log.append, map(str, range(200))))
     assert sorted(entry.seq or 0 for entry in entries) == list(range(1, 201))
@@ -71,7 +68,7 @@ def test_threads_share_a_log_and_futures_keep_their_order(log: votesync.Log) -> 
     assert [future.result().seq for future in posted] == list(range(201, 251))
 
 
-def test_ten_processes_and_their_forks_lose_nothing_and_verify_knows_all_of_it(cluster: Cluster) -> None:
+def test_ten_processes_and_their_forks_lose_nothing_and_verify_knows_all_of_it(cluster):
     program = """
 import os, votesync
 log = votesync.open()
@@ -99,7 +96,7 @@ log.close()
     assert "no-loss" not in [verdict.rule for verdict in report.unchecked]
 
 
-def test_without_any_node_a_message_is_known_not_to_be_written(tmp_path: Path) -> None:
+def test_without_any_node_a_message_is_known_not_to_be_written(tmp_path):
     with Cluster(1, directory=tmp_path / "one") as cluster:
         log = votesync.open(cluster.directory, timeout=1.0)
         cluster.kill("all")
@@ -112,7 +109,7 @@ def test_without_any_node_a_message_is_known_not_to_be_written(tmp_path: Path) -
         assert not cluster.verify().failed
 
 
-def test_without_a_majority_the_fate_is_unknown_and_can_be_asked_for_later(tmp_path: Path) -> None:
+def test_without_a_majority_the_fate_is_unknown_and_can_be_asked_for_later(tmp_path):
     with Cluster(3, directory=tmp_path / "three") as cluster:
         with votesync.open(cluster.directory) as log:
             log.append("first")
@@ -129,8 +126,8 @@ def test_without_a_majority_the_fate_is_unknown_and_can_be_asked_for_later(tmp_p
         assert not cluster.verify().failed
 
 
-def test_asyncio_has_the_same_words(cluster: Cluster) -> None:
-    async def program() -> list[str]:
+def test_asyncio_has_the_same_words(cluster):
+    async def program():
         async with votesync.open_async(cluster.directory, session="async") as log:
             await asyncio.gather(*(log.append(f"a{number}") for number in range(20)))
             texts = []
@@ -144,25 +141,25 @@ def test_asyncio_has_the_same_words(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("text", ["a\nb", "x" * 20_000, "\0"])
-def test_what_can_never_be_written_is_refused_and_the_log_goes_on(log: votesync.Log, text: str) -> None:
+def test_what_can_never_be_written_is_refused_and_the_log_goes_on(log, text):
     with pytest.raises(votesync.NotWritten, match="message"):
         log.append(text)
     log.append("the next one")
 
 
-def test_when_one_of_several_is_refused_those_before_it_are_written(log: votesync.Log, cluster: Cluster) -> None:
+def test_when_one_of_several_is_refused_those_before_it_are_written(log, cluster):
     with pytest.raises(votesync.NotWritten, match="message"):
         log.append_all(["before it", "two\nlines", "behind it"])
     assert [entry.text for entry in log.read() if entry.session == log.session] == ["before it"]
 
 
 @pytest.mark.parametrize("wrong", ["text", [5], [b"bytes"]])
-def test_what_is_no_message_is_named(log: votesync.Log, wrong: list[str]) -> None:
+def test_what_is_no_message_is_named(log, wrong):
     with pytest.raises(TypeError, match=r"append|a message is a str"):
         log.append_all(wrong)
 
 
-def test_a_program_finds_the_cluster_of_its_directory_whatever_its_name(tmp_path: Path) -> None:
+def test_a_program_finds_the_cluster_of_its_directory_whatever_its_name(tmp_path):
     named = ["-p", f"any-{os.getpid()}", "--engine", "local"]
     votesync_in(tmp_path, "up", *named, "--nodes", "1", "--clients", "0")
     try:
@@ -174,7 +171,7 @@ def test_a_program_finds_the_cluster_of_its_directory_whatever_its_name(tmp_path
         votesync_in(tmp_path, "down", *named)
 
 
-def test_a_place_without_a_cluster_is_named(tmp_path: Path) -> None:
+def test_a_place_without_a_cluster_is_named(tmp_path):
     with pytest.raises(votesync.NoClusterError, match="votesync up"):
         votesync.open(tmp_path)
     with pytest.raises(votesync.NoClusterError, match="HOST:PORT"):
@@ -183,7 +180,7 @@ def test_a_place_without_a_cluster_is_named(tmp_path: Path) -> None:
         votesync.open("127.0.0.1:1", timeout=0.3).append("x")
 
 
-def test_log_records_of_many_processes_are_in_one_file_in_the_order_of_each(cluster: Cluster) -> None:
+def test_log_records_of_many_processes_are_in_one_file_in_the_order_of_each(cluster):
     program = """
 import gc, logging, multiprocessing, votesync
 logging.basicConfig(level="INFO", format="%(levelname)s %(message)s", handlers=[votesync.LogHandler()])
@@ -216,7 +213,7 @@ logging.info("end")
         assert r"\nZeroDivisionError: division by zero" in texts[-1]
 
 
-def test_a_fork_never_interrupts_an_import(cluster: Cluster) -> None:
+def test_a_fork_never_interrupts_an_import(cluster):
     """The child would have half a module for ever, and lose its records."""
     program = """
 import logging, sys, votesync
@@ -230,7 +227,7 @@ print(*{*sys.modules} - before)
     assert run(program, cluster.directory).split() == []
 
 
-def test_the_workers_of_the_example_lose_nothing(cluster: Cluster) -> None:
+def test_the_workers_of_the_example_lose_nothing(cluster):
     run((ROOT / "examples" / "workers.py").read_text("utf-8"), cluster.directory)
     with votesync.open(cluster.directory) as log:
         texts = [entry.text.partition(" INFO ")[2] for entry in log.read() if " INFO " in entry.text]
@@ -243,7 +240,7 @@ def test_the_workers_of_the_example_lose_nothing(cluster: Cluster) -> None:
         assert served == [f"worker {worker} served request {request}" for request in range(100)]
 
 
-def test_tests_that_run_side_by_side_write_one_log(cluster: Cluster) -> None:
+def test_tests_that_run_side_by_side_write_one_log(cluster):
     words = ["-m", "pytest", "-q", "-p", "xdist", "-n", "2", "-p", "no:cacheprovider", str(ROOT / "examples" / "side_by_side")]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST")}
     environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # a user has not all of ours, which take long
@@ -256,7 +253,7 @@ def test_tests_that_run_side_by_side_write_one_log(cluster: Cluster) -> None:
     assert len({session for session, _ in entries}) == len({text.split()[0] for _, text in entries}) == 2
 
 
-def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path: Path) -> None:
+def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path):
     with Cluster(1, directory=tmp_path / "one") as cluster:
         handler = votesync.LogHandler(cluster.directory, capacity=10)
         logger = logging.Logger("program")
@@ -274,16 +271,16 @@ def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("text", ["a\r\nb\x1b[31m", "é" * 10_000, "\ud800", "tab\tand space"])
-def test_any_record_becomes_a_line_that_nodes_take(text: str) -> None:
+def test_any_record_becomes_a_line_that_nodes_take(text):
     assert text_fault(one_line(text).replace("\t", " ")) is None
 
 
-def test_importing_it_costs_nothing(tmp_path: Path) -> None:
+def test_importing_it_costs_nothing(tmp_path):
     program = "import sys; before = {*sys.modules}; import votesync; print(*{*sys.modules} - before)"
     assert not {"asyncio", "ssl", "logging", "socket", "votesync_cli"} & set(run(program, tmp_path).split())
 
 
-def test_the_command_line_gives_own_lines_back(log: votesync.Log, cluster: Cluster) -> None:
+def test_the_command_line_gives_own_lines_back(log, cluster):
     entries = log.append_all(["- milk", "Mensagem: x", "Container 0 ", "#" * 56, "é\t1"])
     own = ["--session", log.session]
     assert votesync_in(cluster.directory, "file", "--messages", *own).stdout.splitlines() == [entry.text for entry in entries]

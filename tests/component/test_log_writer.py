@@ -1,7 +1,5 @@
 """The writer of the vote log with real pipes and devices: bounded, in order, and patient only for a while (rule 70)."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess
@@ -24,7 +22,7 @@ from tests.waiting import eventually, run
 LINE = b"x" * 999 + b"\n"
 
 
-def test_rule_70_unread_lines_are_buffered_up_to_a_limit_and_in_order() -> None:
+def test_rule_70_unread_lines_are_buffered_up_to_a_limit_and_in_order():
     reader, writer = os.pipe()
     log = LogWriter(writer, most=200_000)
     accepted = [number for number in range(1000) if log.write(b"%06d" % number + LINE)]
@@ -41,7 +39,7 @@ def test_rule_70_unread_lines_are_buffered_up_to_a_limit_and_in_order() -> None:
 
 
 @pytest.mark.parametrize("kind", ["pipe", "file"])
-def test_what_can_be_written_without_waiting_is_written_at_once(kind: str, tmp_path: Path) -> None:
+def test_what_can_be_written_without_waiting_is_written_at_once(kind, tmp_path):
     path = tmp_path / "log"
     path.touch()
     reader, writer = os.pipe() if kind == "pipe" else (os.open(path, os.O_RDONLY), os.open(path, os.O_WRONLY))
@@ -57,7 +55,7 @@ def test_what_can_be_written_without_waiting_is_written_at_once(kind: str, tmp_p
     os.close(reader)
 
 
-def test_rule_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read() -> None:
+def test_rule_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read():
     """Some launchers make their own stdout non-blocking, and so that of a node that shares it."""
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
@@ -75,7 +73,7 @@ def test_rule_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read() 
     os.close(writer)
 
 
-def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress() -> None:
+def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress():
     reader, writer = os.pipe()
     log = LogWriter(writer)
     for _ in range(200):
@@ -88,7 +86,7 @@ def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress() -> None
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
-def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path: Path) -> None:
+def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path):
     output = os.open("/dev/full", os.O_WRONLY)
     log = LogWriter(output, retry_seconds=0.001)
     assert log.write(LINE)
@@ -102,7 +100,7 @@ def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path: Path) -> None
     os.close(output)
 
 
-def test_what_a_node_prints_never_comes_into_the_shared_file(tmp_path: Path) -> None:
+def test_what_a_node_prints_never_comes_into_the_shared_file(tmp_path):
     """With stderr closed, the shared file would be descriptor 2."""
     (tmp_path / "output.txt").write_text("of another cluster\n")
     environment = {"ID": "0", "PEERS": "0=127.0.0.1:1", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
@@ -115,16 +113,16 @@ def events_of(chunks: list[bytes]) -> list[votelog.Event]:
     return [event for line in b"".join(chunks).splitlines() if (event := votelog.decode(line))]
 
 
-def test_rule_70_a_node_counts_dropped_events_and_reports_them_later(tmp_path: Path) -> None:
+def test_rule_70_a_node_counts_dropped_events_and_reports_them_later(tmp_path):
     accepted: list[bytes] = []
     refused: list[bytes] = []
     has_room = False
 
-    def log(data: bytes) -> bool:
+    def log(data):
         (accepted if has_room else refused).append(data)
         return has_room
 
-    async def work() -> None:
+    async def work():
         nonlocal has_room
         address = free_addresses(1)[0]
         config = NodeConfig(0, "log", Address("127.0.0.1", 0), address, {0: address}, str(tmp_path), str(tmp_path / "data"))

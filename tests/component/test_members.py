@@ -1,7 +1,5 @@
 """The journals store the members of a cluster: addresses may change, members may not (rule 64)."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -40,17 +38,17 @@ def refused(directory: Path, members: int) -> None:
 
 
 @pytest.mark.parametrize("members", [2, 5])
-def test_rule_64_a_node_that_has_never_voted_remembers_its_members(tmp_path: Path, members: int) -> None:
+def test_rule_64_a_node_that_has_never_voted_remembers_its_members(tmp_path, members):
     assert opened(tmp_path, 3).state.term == 0
     refused(tmp_path, members)
 
 
-def test_rule_64_addresses_may_change(tmp_path: Path) -> None:
+def test_rule_64_addresses_may_change(tmp_path):
     opened(tmp_path, 3)
     assert opened(tmp_path, 3, port=7000).state.nodes == (0, 1, 2)
 
 
-def test_rule_64_a_journal_without_members_adopts_the_configured_ones(tmp_path: Path) -> None:
+def test_rule_64_a_journal_without_members_adopts_the_configured_ones(tmp_path):
     with tarfile.open(OLD) as archive:
         archive.extractall(tmp_path, filter="data")
     log = opened(tmp_path, 3).state.log
@@ -58,7 +56,7 @@ def test_rule_64_a_journal_without_members_adopts_the_configured_ones(tmp_path: 
     refused(tmp_path, 5)
 
 
-def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path: Path) -> None:
+def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path):
     """As a first member with an empty journal, it would elect itself, and answer clients without the others."""
     mark = tmp_path / "shared/.votesync/load/node_0"
     mark.parent.mkdir(parents=True)
@@ -66,7 +64,7 @@ def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path: Path)
     assert [opened(tmp_path, 1, node=0).state.seat.is_new for _ in range(2)] == [True, True]
 
 
-def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path: Path) -> None:
+def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path):
     """Node 2 and two new nodes would be a majority of five, while nodes 0 and 1 are one of three."""
     with Nodes(tmp_path, 5) as nodes:
         everybody = nodes.peer_ports
@@ -85,7 +83,7 @@ def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path: Path) -> None:
         assert nodes.append(2, "a", 1)[0]["ok"]
 
 
-def test_a_node_that_peers_does_not_list_says_so_at_once(tmp_path: Path) -> None:
+def test_a_node_that_peers_does_not_list_says_so_at_once(tmp_path):
     port, peer_port = free_ports(2)
     told = {
         "ID": "5", "PEERS": "0=127.0.0.1:1", "BIND": "127.0.0.1", "PORT": str(port), "CLUSTER_PORT": str(peer_port),

@@ -1,12 +1,9 @@
 """/health and /metrics on the port for clients: what a monitoring tool, a careless caller and one without a token get."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import ssl
 from collections.abc import Mapping
-from pathlib import Path
 
 import pytest
 
@@ -36,11 +33,11 @@ def request(port: int, method: str, path: str, headers: Mapping[str, str]) -> tu
     return answer.status, answer.headers["Content-Type"], answer.read().decode()
 
 
-def test_requests_are_answered_as_http_wants_it() -> None:
-    async def main() -> None:
+def test_requests_are_answered_as_http_wants_it():
+    async def main():
         async with OneNode() as node:
 
-            async def ask(method: str, path: str) -> tuple[int, str, str]:
+            async def ask(method, path):
                 return await asyncio.to_thread(request, node.address.port, method, path, {"X-Other": "1"})
 
             assert await ask("GET", "/health") == (200, "text/plain; charset=utf-8", "healthy\n")
@@ -70,8 +67,8 @@ def test_requests_are_answered_as_http_wants_it() -> None:
         ((b"GET /health HTTP/1.1\r\nHost",), 408),
     ],
 )
-def test_each_connection_gets_one_answer(pieces: tuple[bytes, ...], status: int) -> None:
-    async def main() -> None:
+def test_each_connection_gets_one_answer(pieces, status):
+    async def main():
         async with OneNode() as node:
             answer = await say(node, *pieces)
             assert answer.startswith(f"HTTP/1.1 {status} ")
@@ -81,20 +78,20 @@ def test_each_connection_gets_one_answer(pieces: tuple[bytes, ...], status: int)
     run(main())
 
 
-def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path: Path) -> None:
+def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path):
     """It checks the certificate as every program does: by the authority, and a host name."""
     authority = open_authority(tmp_path, "test")
     context = ssl.create_default_context(cafile=str(authority.monitoring / "ca.pem"))
     token = (authority.monitoring / "token").read_text("ascii")
 
-    async def say(node: OneNode, text: str) -> str:
+    async def say(node, text):
         reader, writer = await asyncio.open_connection("127.0.0.1", node.address.port, ssl=context, server_hostname=NODE_NAME)
         writer.write(text.encode())
         answer = await reader.read()
         writer.close()
         return answer.decode()
 
-    async def main() -> None:
+    async def main():
         async with OneNode(tls=authority.node(0), token_file=str(authority.token)) as node:
             for shown, status in ((token, 200), (read_token(str(authority.token)), 200), ("x" * 64, 401), ("é", 401)):
                 answer = await say(node, f"GET /health HTTP/1.1\r\nAuthorization: Bearer {shown}\r\n\r\n")

@@ -1,7 +1,5 @@
 """Results on narrow terminals: whole words in whole columns, or a paragraph a row; nothing is cut and no word is broken."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import io
@@ -15,7 +13,7 @@ import pytest
 from votesync_cli.commands import doctor, status
 from votesync_cli.common import Common
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.insight.snapshot import Board, Meter, board
+from votesync_cli.insight.snapshot import Meter, board
 from votesync_cli.result import Answer, Result
 from votesync_cli.views.page import show_result
 from votesync_cli.views.tail import TailTable
@@ -49,21 +47,21 @@ def written(main: int) -> str:
 
 
 @pytest.mark.parametrize("columns", [120, 100, 80, 60, 40])
-def test_no_word_is_broken_and_no_line_is_too_long(columns: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_word_is_broken_and_no_line_is_too_long(columns, monkeypatch):
     lines = shown(STATUS, columns, monkeypatch)
     assert max(len(line.rstrip()) for line in lines) <= columns
     assert sum(line.split().count("follower") for line in lines) == 3
     assert sum(line.count("DECIDED") for line in lines) == (1 if columns >= 60 else 3), "a header, or a word beside each value"
 
 
-def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch):
     mend = "Say in many words what has to be done about it, and where, and by whom, and after that run it again."
     lines = shown(doctor.checklist([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
     assert max(len(line.rstrip()) for line in lines) <= 60
     assert " ".join(" ".join(line.split()) for line in lines[1:]).split()[3:] == mend.split()
 
 
-def test_plain_sentences_wrap_at_words(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plain_sentences_wrap_at_words(monkeypatch):
     lines = shown(STATUS, 60, monkeypatch, Common(no_color=True, plain=True))
     assert max(map(len, lines)) <= 60
     assert " ".join(lines).split()[:4] == ["node", "0:", "role", "follower;"]
@@ -71,9 +69,7 @@ def test_plain_sentences_wrap_at_words(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(("columns", "widest"), [("", 120), ("80", 80), ("200", 200)])
-def test_in_a_pipe_the_table_of_rounds_is_as_wide_as_columns_says(
-    columns: str, widest: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_in_a_pipe_the_table_of_rounds_is_as_wide_as_columns_says(columns, widest, monkeypatch):
     monkeypatch.setenv("COLUMNS", columns)
     stream = io.StringIO()
     output = TailTable(console(stream, color=False), range(5), frozenset())
@@ -81,8 +77,8 @@ def test_in_a_pipe_the_table_of_rounds_is_as_wide_as_columns_says(
     assert widest / 2 < max(map(len, stream.getvalue().splitlines())) <= widest
 
 
-def test_in_a_pipe_sentences_wrap_only_where_columns_is_set_and_never_with_plain(monkeypatch: pytest.MonkeyPatch) -> None:
-    def widest(columns: str, look: Common) -> int:
+def test_in_a_pipe_sentences_wrap_only_where_columns_is_set_and_never_with_plain(monkeypatch):
+    def widest(columns, look):
         monkeypatch.setenv("COLUMNS", columns)
         stream = io.StringIO()
         show_result(Answer(("word " * 50,), ()), look, stream)
@@ -93,15 +89,15 @@ def test_in_a_pipe_sentences_wrap_only_where_columns_is_set_and_never_with_plain
     assert widest("60", Common(plain=True)) >= 249
 
 
-def test_colours_are_used_only_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_colours_are_used_only_on_request(monkeypatch):
     monkeypatch.delenv("NO_COLOR", raising=False)
     assert any("\x1b[" in line for line in shown(STATUS, 80, monkeypatch, Common()))
     assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, Common(no_color=True)))
     assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, Common(no_color=True, plain=True)))
 
 
-def test_where_nothing_is_redrawn_a_live_view_says_what_has_changed(capsys: pytest.CaptureFixture[str]) -> None:
-    def made(role: str) -> Board:
+def test_where_nothing_is_redrawn_a_live_view_says_what_has_changed(capsys):
+    def made(role):
         nodes = (NodeStatus(f"cluster_sync_{n + 1}", n, "running", {**SAID, "role": role}) for n in range(3))
         return board("lab", tuple(nodes), Meter(), 0.0)
 

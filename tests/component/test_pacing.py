@@ -1,7 +1,5 @@
 """In which order connections are served that have more to say than a node takes at once."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 
@@ -12,19 +10,19 @@ from node_runtime.protocol.config import Address
 from tests.waiting import eventually, run
 
 
-def test_rule_61_limited_connections_share_a_slice() -> None:
+def test_rule_61_limited_connections_share_a_slice():
     """Clients that all connect again at once may be limited; each has a single request, and must not wait for a slice alone."""
     served: list[int] = []
 
     class Waiting:
-        def work(self, most: int = SLICE) -> int:
+        def work(self, most=SLICE):
             served.append(most)
             return 1
 
-        def is_waiting(self) -> bool:
+        def is_waiting(self):
             return False
 
-    async def work() -> None:
+    async def work():
         pacer = Pacer(lambda: 0, lambda: False)
         for _ in range(20):
             pacer.enqueue(Waiting(), is_limited=True)
@@ -38,20 +36,20 @@ def test_rule_61_limited_connections_share_a_slice() -> None:
     run(work())
 
 
-def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits() -> None:
+def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits():
     """Polling `status`, for example: a slice of one request is not paid for like a full one."""
     pauses: list[float] = []
 
-    async def work() -> None:
+    async def work():
         loop = asyncio.get_running_loop()
         pacer = Pacer(lambda: 0, lambda: False)
 
         class Polling:
-            def work(self, most: int = SLICE) -> int:
+            def work(self, most=SLICE):
                 loop.call_soon(lambda: pauses.append(pacer._limited_from - loop.time()))
                 return 1
 
-            def is_waiting(self) -> bool:
+            def is_waiting(self):
                 return False
 
         for count in range(1, 21):

@@ -1,7 +1,5 @@
 """Recording a run under difficulties: engines that fail or hang, size limits, Ctrl-C, concurrent recordings, foreign files."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading
@@ -10,7 +8,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -58,7 +55,7 @@ class Engine(MemoryEngine):
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> ComposeProject:
+def lab(tmp_path):
     """Two nodes and a client that have written something."""
     made = project(tmp_path, node(tmp_path, 0), node(tmp_path, 1), service("client_1", "", tmp_path), name="lab")
     made.file.write_text("# a compose file\n")
@@ -75,7 +72,7 @@ def lab(tmp_path: Path) -> ComposeProject:
 
 
 @pytest.fixture
-def engine(lab: ComposeProject) -> Iterator[Engine]:
+def engine(lab):
     """It runs them."""
     running = Engine()
     for one in lab.services:
@@ -88,7 +85,7 @@ def files(run: store.Run) -> set[str]:
     return {name for name, _ in store.files_of(run.path) if name != store.LOCK}
 
 
-def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) -> None:
+def test_a_finished_run_has_all_evidence(lab, engine):
     opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
     assert opened.name == "2026-11-24T12-00-00Z"
     recorder.note_deed(lab, "kill", "cluster_sync_1")
@@ -109,14 +106,14 @@ def test_a_finished_run_has_all_evidence(lab: ComposeProject, engine: Engine) ->
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
 
-def test_a_run_whose_cluster_has_grown_is_complete(lab: ComposeProject, engine: Engine) -> None:
+def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
     recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, Beginning(NOON, 0))
     run = recorder.finish(engine, lab)
     assert (run.nodes, store.has_all_votes(run)) == (2, True)
 
 
 @pytest.mark.parametrize("differs", [False, True])
-def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_differs(tmp_path: Path, differs: bool) -> None:
+def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_differs(tmp_path, differs):
     made = project(tmp_path, *[node(tmp_path, each, FILE="copies", SHARED_DIR=f"/shared/node_{each}") for each in range(4)])
     texts = [BLOCK * 3, BLOCK * 2, BLOCK.replace("Container 0", "Container 7") if differs else BLOCK]  # node 3 has none yet
     for path, text in zip(made.outputs.values(), texts, strict=False):
@@ -131,7 +128,7 @@ def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_diffe
     assert what == ("the copy of node 2 differs from the others at byte 10" if differs else "")
 
 
-def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: Path) -> None:
+def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path):
     common = Common(project="lab", file=tmp_path / "compose.yml")
     made = drafted(common, ClusterOptions(nodes=2), force=False)
     assert as_it_ran(common, made.project) is made.project
@@ -143,7 +140,7 @@ def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path: P
     assert begun.size == len(BLOCK), "the next run continues the file"
 
 
-def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: Engine) -> None:
+def test_a_run_records_manual_faults_and_repairs(lab, engine):
     opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
     for done in (FaultDone("cut 0 -> 1", (0,), {}), heal_nodes(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
         record_fault(lab, done)
@@ -151,7 +148,7 @@ def test_a_run_records_manual_faults_and_repairs(lab: ComposeProject, engine: En
     assert noted == ["cut 0 -> 1"]
 
 
-def test_a_cluster_without_a_run_gets_one(lab: ComposeProject, engine: Engine) -> None:
+def test_a_cluster_without_a_run_gets_one(lab, engine):
     run = recorder.record_run(engine, lab)
     assert run.state == "open"
     assert store.current(lab) == run
@@ -160,14 +157,14 @@ def test_a_cluster_without_a_run_gets_one(lab: ComposeProject, engine: Engine) -
     assert again.state == "kept"
 
 
-def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab: ComposeProject) -> None:
+def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab):
     first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
     second = recorder.open_run(lab, "memory", {}, Beginning(NOON, 99))
     assert [run.state for run in store.all_runs(first.path.parent)] == ["lost", "open"]
     assert second.continues == first.name
 
 
-def test_a_failing_engine_costs_only_its_log(lab: ComposeProject, engine: Engine) -> None:
+def test_a_failing_engine_costs_only_its_log(lab, engine):
     engine.trouble["cluster_sync_1"] = EnvironmentFault("The daemon has gone.", "")
     run = recorder.record_run(engine, lab, end=True)
     assert [what for what in run.missing if "The daemon has gone" in what] == list(run.missing)
@@ -175,7 +172,7 @@ def test_a_failing_engine_costs_only_its_log(lab: ComposeProject, engine: Engine
     assert run.state == "kept"
 
 
-def test_recording_does_not_wait_for_a_hanging_engine(lab: ComposeProject, engine: Engine) -> None:
+def test_recording_does_not_wait_for_a_hanging_engine(lab, engine):
     engine.hangs.add("cluster_sync_1")
     run = recorder.record_run(engine, lab, end=True, budget=Budget(1 << 30, time.monotonic() + 2))
     assert any("cluster_sync_1" in what and "in time" in what for what in run.missing)
@@ -183,7 +180,7 @@ def test_recording_does_not_wait_for_a_hanging_engine(lab: ComposeProject, engin
     assert {"votes/cluster_sync_2.log", "output.txt", "history/client_1.jsonl"} <= files(run)
 
 
-def test_omitted_evidence_is_listed(lab: ComposeProject, engine: Engine) -> None:
+def test_omitted_evidence_is_listed(lab, engine):
     engine.lines = 1000
     run = recorder.record_run(engine, lab, end=True, budget=Budget(len(BLOCK) * 3 + 900, time.monotonic() + 60))
     assert "output.txt" in files(run), "it comes before all else"
@@ -194,9 +191,7 @@ def test_omitted_evidence_is_listed(lab: ComposeProject, engine: Engine) -> None
     assert any("the journal of cluster_sync_1" in what for what in run.missing)
 
 
-def test_a_directory_that_cannot_be_written_causes_one_warning(
-    lab: ComposeProject, engine: Engine, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_directory_that_cannot_be_written_causes_one_warning(lab, engine, capsys):
     lab.state_dir.mkdir(exist_ok=True)
     (lab.state_dir / "runs").write_text("not a directory")
     assert recorder.finish(engine, lab) is None
@@ -207,13 +202,11 @@ def test_a_directory_that_cannot_be_written_causes_one_warning(
 
 
 @pytest.mark.parametrize("name", ["cluster_sync_1", "client_1"])
-def test_ctrl_c_leaves_the_run_unchanged(
-    lab: ComposeProject, engine: Engine, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ctrl_c_leaves_the_run_unchanged(lab, engine, name, monkeypatch):
     before = recorder.record_run(engine, lab)
     kept = {file: (before.path / file).read_bytes() for file in files(before)}
 
-    def interrupted(*_: object, **__: object) -> bool:
+    def interrupted(*_, **__):
         raise KeyboardInterrupt
 
     (lab.shared_dir / "output.txt").write_text(BLOCK * 9)
@@ -225,7 +218,7 @@ def test_ctrl_c_leaves_the_run_unchanged(
     assert list(before.path.glob(".new-*")) == []
 
 
-def test_an_interrupted_recording_is_detected_and_repaired(lab: ComposeProject, engine: Engine) -> None:
+def test_an_interrupted_recording_is_detected_and_repaired(lab, engine):
     run = recorder.record_run(engine, lab)
     marker = json.loads((run.path / "run.json").read_text()) | {"gathering": True}
     (run.path / "run.json").write_text(json.dumps(marker))
@@ -236,7 +229,7 @@ def test_an_interrupted_recording_is_detected_and_repaired(lab: ComposeProject, 
     assert not (run.path / ".new-1").exists()
 
 
-def test_a_second_recording_never_loses_evidence(lab: ComposeProject, engine: Engine) -> None:
+def test_a_second_recording_never_loses_evidence(lab, engine):
     run = recorder.record_run(engine, lab)
     engine.lines = 3  # as when a service was made anew
     engine.remove(lab, "cluster_sync_2")
@@ -247,7 +240,7 @@ def test_a_second_recording_never_loses_evidence(lab: ComposeProject, engine: En
 
 
 @pytest.mark.parametrize("is_left", [True, False])
-def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engine: Engine, *, is_left: bool) -> None:
+def test_nodes_that_a_failed_change_leaves_have_a_run(lab, engine, *, is_left):
     first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
     begun = recorder.begin(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], anew=False)
     engine.faults["prepare lab"] = KeyboardInterrupt()
@@ -260,7 +253,7 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab: ComposeProject, engin
     assert following is None or [run.name for run in store.before(following)] == [first.name]
 
 
-def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab: ComposeProject, engine: Engine) -> None:
+def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engine):
     recorder.open_run(lab, engine.name, {}, Beginning(NOON))
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
     begun = recorder.begin(engine, lab, again, anew=False)
@@ -274,9 +267,7 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab: Compo
     assert not list(begun.ended.path.glob(f"{store.DRAFT}*"))
 
 
-def test_concurrent_recordings_do_not_interfere(
-    lab: ComposeProject, engine: Engine, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_concurrent_recordings_do_not_interfere(lab, engine, capsys):
     run = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
     with project_files.locked(run.path / store.LOCK, 0.0, "busy"), pytest.MonkeyPatch.context() as patch:
         patch.setattr(recorder, "LOCK_WAIT", 0.1)
@@ -285,7 +276,7 @@ def test_concurrent_recordings_do_not_interfere(
     assert recorder.finish(engine, lab) is not None
 
 
-def test_down_stops_clients_then_nodes_and_reports_failures(lab: ComposeProject, engine: Engine) -> None:
+def test_down_stops_clients_then_nodes_and_reports_failures(lab, engine):
     engine.calls.clear()
     engine.pause(lab, "cluster_sync_2")
     stop_all(engine, lab, engine.observe(lab))
@@ -299,7 +290,7 @@ def test_down_stops_clients_then_nodes_and_reports_failures(lab: ComposeProject,
     stop_all(engine, lab, before)  # it was still there when `down` looked
 
 
-def test_without_a_compose_file_the_logs_are_recorded(lab: ComposeProject, engine: Engine) -> None:
+def test_without_a_compose_file_the_logs_are_recorded(lab, engine):
     bare = ComposeProject("lab", lab.directory, lab.file, ())
     run = recorder.record_run(engine, bare, end=True)
     assert "votes/cluster_sync_1.log" in files(run)

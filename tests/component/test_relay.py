@@ -1,7 +1,5 @@
 """The links between nodes that are not votesync's own: real connections, bent by real faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -89,8 +87,8 @@ async def until(condition: Callable[[], bool]) -> None:
         await asyncio.sleep(0.005)
 
 
-def test_a_link_refuses_connections_while_its_node_is_down() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_link_refuses_connections_while_its_node_is_down():
+    async def scenario(link):
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(link.begin.host, link.begin.port)
         async with link.node():
@@ -108,8 +106,8 @@ def refuses(address: Address) -> bool:
         return probe.connect_ex((address.host, address.port)) != 0
 
 
-def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end() -> None:
-    async def scenario(link: Link) -> None:
+def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
+    async def scenario(link):
         async with link.node():
             reader, writer = await link.call()
             data = bytes(range(256)) * 20_000
@@ -124,8 +122,8 @@ def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end() -> None:
     run(scenario)
 
 
-def test_a_cut_holds_everything_back_until_it_is_healed() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_cut_holds_everything_back_until_it_is_healed():
+    async def scenario(link):
         async with link.node():
             reader, writer = await link.call()
             writer.write(b"before\n")
@@ -146,8 +144,8 @@ def test_a_cut_holds_everything_back_until_it_is_healed() -> None:
     run(scenario)
 
 
-def test_a_cut_of_one_way_leaves_the_other() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_cut_of_one_way_leaves_the_other():
+    async def scenario(link):
         async with link.node():
             reader, writer = await link.call()
             writer.write(b"1\n")
@@ -165,10 +163,10 @@ def test_a_cut_of_one_way_leaves_the_other() -> None:
 
 
 @pytest.mark.parametrize(("kind", "amount"), [("drop", 50), ("dup", 50), ("reorder", 50)])
-def test_whole_lines_are_lost_repeated_or_overtaken(kind: str, amount: int) -> None:
+def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
     sent = [b"message %d\n" % number for number in range(200)]
 
-    async def scenario(link: Link) -> None:
+    async def scenario(link):
         async with link.node():
             _, writer = await link.call()
             link.fault(kind, 0, 1, amount=amount)
@@ -189,8 +187,8 @@ def test_whole_lines_are_lost_repeated_or_overtaken(kind: str, amount: int) -> N
     run(scenario)
 
 
-def test_a_narrow_link_delays_bytes_in_proportion_and_their_end() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
+    async def scenario(link):
         async with link.node():
             _, writer = await link.call()
             link.fault("rate", 0, 1, amount=8)
@@ -206,8 +204,8 @@ def test_a_narrow_link_delays_bytes_in_proportion_and_their_end() -> None:
     run(scenario)
 
 
-def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
+    async def scenario(link):
         async with link.node():
             reader, writer = await link.call()
             link.fault("delay", 0, 1, amount=30)
@@ -224,8 +222,8 @@ def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages() -> None:
     run(scenario)
 
 
-def test_the_death_of_a_node_ends_its_connections() -> None:
-    async def scenario(link: Link) -> None:
+def test_the_death_of_a_node_ends_its_connections():
+    async def scenario(link):
         async with link.node():
             _, writer = await link.call()
             writer.write(b"last words\n")
@@ -238,8 +236,8 @@ def test_the_death_of_a_node_ends_its_connections() -> None:
     run(scenario)
 
 
-def test_a_caller_that_speaks_and_ends_at_once_is_heard() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_caller_that_speaks_and_ends_at_once_is_heard():
+    async def scenario(link):
         async with link.node():
             (await link.call())[1].close()
             for number in range(50):
@@ -250,8 +248,8 @@ def test_a_caller_that_speaks_and_ends_at_once_is_heard() -> None:
     run(scenario)
 
 
-def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_links() -> None:
-    async def scenario(link: Link) -> None:
+def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_links():
+    async def scenario(link):
         errors: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         async with link.node():

@@ -1,7 +1,5 @@
 """`report` as a command, on recorded runs: its output files, notes about missing evidence, escaping."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
@@ -17,7 +15,7 @@ EVIL = '<img src=x onerror="alert(1)">'
 
 
 @pytest.fixture
-def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def run(tmp_path, monkeypatch):
     """A recorded run in a directory with a space in its name, outside any project."""
     monkeypatch.chdir(tmp_path)
     return story().keep(tmp_path / "a run")
@@ -56,7 +54,7 @@ class Page(HTMLParser):
 # --- where it goes ---
 
 
-def test_the_report_is_written_into_the_run_and_its_path_printed(run: Path) -> None:
+def test_the_report_is_written_into_the_run_and_its_path_printed(run):
     done = votesync("report", "--run", run)
     assert f"Wrote {run / 'report.html'}" in done.stderr
     assert "passes 10 of 11 rules; not checked: agreement (8 blocks in 4 rounds)" in " ".join(done.stdout.split())
@@ -65,7 +63,7 @@ def test_the_report_is_written_into_the_run_and_its_path_printed(run: Path) -> N
     assert "votesync report: a run" in page.text
 
 
-def test_output_files_can_be_chosen_and_json_alone_writes_none(run: Path, tmp_path: Path) -> None:
+def test_output_files_can_be_chosen_and_json_alone_writes_none(run, tmp_path):
     done = votesync("report", "--run", run, "--json")
     (row,) = map(json.loads, done.stdout.splitlines())
     assert (row["messages"], row["votes"]["elections"], row["order"]["overtaken"]) == (8, 2, 0)
@@ -76,13 +74,13 @@ def test_output_files_can_be_chosen_and_json_alone_writes_none(run: Path, tmp_pa
     assert not (run / "report.html").exists()
 
 
-def test_a_page_that_cannot_be_written_is_reported_in_one_sentence(run: Path, tmp_path: Path) -> None:
+def test_a_page_that_cannot_be_written_is_reported_in_one_sentence(run, tmp_path):
     (tmp_path / "file").write_text("", "utf-8")
     done = votesync("report", "--run", run, "--html", tmp_path / "file" / "r.html", code=4)
     assert "Cannot use" in done.stderr
 
 
-def test_the_page_is_one_file_without_scripts_or_requests(run: Path) -> None:
+def test_the_page_is_one_file_without_scripts_or_requests(run):
     votesync("report", "--run", run)
     text = (run / "report.html").read_text("utf-8")
     page = Page(run / "report.html")
@@ -95,7 +93,7 @@ def test_the_page_is_one_file_without_scripts_or_requests(run: Path) -> None:
     assert len(ids) == len(set(ids))
 
 
-def test_every_plot_and_diagram_has_a_text_alternative(run: Path) -> None:
+def test_every_plot_and_diagram_has_a_text_alternative(run):
     votesync("report", "--run", run)
     pictures = [
         attributes for tag, attributes in Page(run / "report.html").tags if tag == "svg" and "aria-hidden" not in attributes
@@ -122,7 +120,7 @@ def test_every_plot_and_diagram_has_a_text_alternative(run: Path) -> None:
         (("output.txt", "votes"), "There is no output.txt", "There are no client histories"),
     ],
 )
-def test_missing_evidence_is_reported_in_its_section(run: Path, gone: tuple[str, ...], says: str, and_not: str) -> None:
+def test_missing_evidence_is_reported_in_its_section(run, gone, says, and_not):
     for name in gone:
         shutil.rmtree(run / name) if (run / name).is_dir() else (run / name).unlink()
     votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
@@ -132,21 +130,21 @@ def test_missing_evidence_is_reported_in_its_section(run: Path, gone: tuple[str,
     assert says.split("'")[0] in plain
 
 
-def test_an_idle_cluster_has_a_report_too(tmp_path: Path) -> None:
+def test_an_idle_cluster_has_a_report_too(tmp_path):
     run = RunMaker().keep(tmp_path / "run")
     votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
     assert "No round was written" in Page(run / "r.html").text
     assert "NOT CHECKED" in (run / "r.md").read_text("utf-8")
 
 
-def test_without_evidence_there_is_no_report(tmp_path: Path) -> None:
+def test_without_evidence_there_is_no_report(tmp_path):
     (tmp_path / "empty").mkdir()
     done = votesync("report", "--run", tmp_path / "empty", code=3)
     assert "Nothing to report" in done.stderr
     votesync("report", "--run", tmp_path / "nowhere", code=2)
 
 
-def test_torn_and_foreign_lines_are_passed_over(run: Path) -> None:
+def test_torn_and_foreign_lines_are_passed_over(run):
     for path in [*(run / "votes").iterdir(), *(run / "history").iterdir()]:
         path.write_bytes(b"\xff\xfe nonsense\n[1]\n" + path.read_bytes() + b'{"event":"vote","ts":1,"node":2,"tor')
     done = votesync("report", "--run", run)
@@ -163,7 +161,7 @@ def broken(run: Path) -> None:
     (run / "output.txt").write_bytes(b"".join(lines))
 
 
-def test_a_violation_is_shown_with_its_lines_and_a_diagram(run: Path) -> None:
+def test_a_violation_is_shown_with_its_lines_and_a_diagram(run):
     broken(run)
     done = votesync(
         "report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html"
@@ -177,7 +175,7 @@ def test_a_violation_is_shown_with_its_lines_and_a_diagram(run: Path) -> None:
     assert "Mensagem: client" in (run / "r.md").read_text("utf-8")
 
 
-def test_user_text_is_escaped(tmp_path: Path) -> None:
+def test_user_text_is_escaped(tmp_path):
     maker = story()
     maker.say(1, "refused", port="client", reason=EVIL, count=1)
     maker.fault(2, EVIL, 10_000)

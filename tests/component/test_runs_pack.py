@@ -1,7 +1,5 @@
 """Copying and packing a run: limits, links, growing files, reproducible archives, malicious archives."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io
@@ -26,7 +24,7 @@ NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> store.Run:
+def run(tmp_path):
     """A run with every kind of evidence."""
     path = store.make(tmp_path / "runs", NOON)
     path.rmdir()
@@ -45,9 +43,9 @@ def few(size: int) -> Budget:
 # --- copying ---
 
 
-def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path: Path) -> None:
+def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path):
     class Growing:
-        def feed(self, piece: bytes) -> None:
+        def feed(self, piece):
             with (tmp_path / "from").open("ab") as stream:
                 stream.write(b"more")
 
@@ -61,21 +59,21 @@ def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     "budget", [Budget(9, time.monotonic() + 60), Budget(1000, time.monotonic() - 1)], ids=["large", "late"]
 )
-def test_oversized_or_late_evidence_is_omitted_with_a_note(tmp_path: Path, budget: Budget) -> None:
+def test_oversized_or_late_evidence_is_omitted_with_a_note(tmp_path, budget):
     (tmp_path / "from").write_bytes(b"0123456789")
     assert not copy(tmp_path / "from", tmp_path / "to", budget, what="it")
     assert not (tmp_path / "to").exists()
     assert "it (10 bytes)" in budget.missing[0]
 
 
-def test_a_link_is_not_copied(tmp_path: Path) -> None:
+def test_a_link_is_not_copied(tmp_path):
     (tmp_path / "secret").write_text("secret")
     (tmp_path / "from").symlink_to(tmp_path / "secret")
     with pytest.raises(OSError, match="symbolic links"):
         copy(tmp_path / "from", tmp_path / "to", few(100), what="it")
 
 
-def test_a_journal_is_copied_without_its_unused_space(tmp_path: Path) -> None:
+def test_a_journal_is_copied_without_its_unused_space(tmp_path):
     source = tmp_path / "journal"
     source.mkdir()
     data = b"a" * 5000 + bytes(3 << 20) + b"b"
@@ -93,7 +91,7 @@ def test_a_journal_is_copied_without_its_unused_space(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", [1, 7, 56, 57, 100_000])
-def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> None:
+def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step):
     from node_runtime.protocol.blocks import native_block
 
     blocks = [native_block(node, str(node), 5, f"Container {'#' * 56}") for node in range(3)]
@@ -107,7 +105,7 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step: int) -> Non
 # --- packing ---
 
 
-def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Path) -> None:
+def test_the_same_run_always_gives_the_same_archive(run, tmp_path):
     first = pack_run(run, tmp_path / "one.tar.gz", force=False)
     moved = store.read_run(run.path.rename(tmp_path / run.name))
     (moved.path / store.MARKER).touch()
@@ -122,7 +120,7 @@ def test_the_same_run_always_gives_the_same_archive(run: store.Run, tmp_path: Pa
     assert len(entries) == first.files == 5 + 5 + 3
 
 
-def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> None:
+def test_an_archive_survives_a_round_trip(run, tmp_path):
     pack_run(run, tmp_path / "run.tar.gz", force=False)
     out = unpacked(tmp_path / "run.tar.gz")
     assert unpacked(tmp_path / "run.tar.gz") == out, "once is enough"
@@ -132,7 +130,7 @@ def test_an_archive_survives_a_round_trip(run: store.Run, tmp_path: Path) -> Non
     assert record.to_json() == run.to_json()
 
 
-def test_an_archive_is_overwritten_only_with_force(run: store.Run, tmp_path: Path) -> None:
+def test_an_archive_is_overwritten_only_with_force(run, tmp_path):
     (tmp_path / "mine").write_text("mine")
     with pytest.raises(UsageError, match="already exists"):
         pack_run(run, tmp_path / "mine", force=False)
@@ -144,7 +142,7 @@ def test_an_archive_is_overwritten_only_with_force(run: store.Run, tmp_path: Pat
     assert [path.name for path in tmp_path.iterdir() if path.name.startswith(".")] == []
 
 
-def test_links_and_unportable_names_are_skipped_with_a_note(run: store.Run, tmp_path: Path) -> None:
+def test_links_and_unportable_names_are_skipped_with_a_note(run, tmp_path):
     (run.path / "secret").symlink_to("/etc/passwd")
     (run.path / "new\nline").write_text("x")
     (run.path / store.VOTES / "..x").write_text("x")
@@ -154,7 +152,7 @@ def test_links_and_unportable_names_are_skipped_with_a_note(run: store.Run, tmp_
         assert not any("secret" in name for name in tar.getnames())
 
 
-def test_the_name_of_an_archive_is_always_safe(run: store.Run) -> None:
+def test_the_name_of_an_archive_is_always_safe(run):
     assert archive_name(run) == f"votesync-lab-{run.name}.tar.gz"
     strange = store.Run(run.path, "../../etc/x y", "local", 1, 1, NOON)
     assert "/" not in archive_name(strange)
@@ -199,9 +197,7 @@ HARMFUL = {
 
 
 @pytest.mark.parametrize("entries", HARMFUL.values(), ids=HARMFUL.keys())
-def test_a_malicious_archive_is_rejected_without_leftovers(
-    tmp_path: Path, entries: list[tuple[str, bytes | Callable[[tarfile.TarInfo], None]]], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_malicious_archive_is_rejected_without_leftovers(tmp_path, entries, monkeypatch):
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
     with pytest.raises(UsageError, match="is not an archive of a votesync run"):
@@ -211,7 +207,7 @@ def test_a_malicious_archive_is_rejected_without_leftovers(
 
 
 @pytest.mark.parametrize(("kind", "size"), [(tarfile.REGTYPE, 1 << 50), (tarfile.XHDTYPE, 1 << 32)])
-def test_an_oversized_file_or_header_is_rejected_before_it_is_read(tmp_path: Path, kind: bytes, size: int) -> None:
+def test_an_oversized_file_or_header_is_rejected_before_it_is_read(tmp_path, kind, size):
     entry = tarfile.TarInfo("run/output.txt")
     entry.type, entry.size = kind, size
     (tmp_path / "bomb.tar.gz").write_bytes(gzip.compress(entry.tobuf() + bytes(1 << 20)))
@@ -220,7 +216,7 @@ def test_an_oversized_file_or_header_is_rejected_before_it_is_read(tmp_path: Pat
 
 
 @pytest.mark.parametrize("is_chain", [True, False])
-def test_many_headers_do_not_fill_the_memory(tmp_path: Path, is_chain: bool) -> None:
+def test_many_headers_do_not_fill_the_memory(tmp_path, is_chain):
     size = 32 * 1024 if is_chain else 1024 * 1024
     comment = f"{size} comment=".encode().ljust(size - 1, b"a") + b"\n"
     header = tarfile.TarInfo("x")
@@ -246,13 +242,13 @@ NO_ARCHIVE = {  # named: a packed one holds the time, and every worker must call
 
 
 @pytest.mark.parametrize("data", NO_ARCHIVE.values(), ids=NO_ARCHIVE.keys())
-def test_other_files_are_not_accepted_as_archives(tmp_path: Path, data: bytes) -> None:
+def test_other_files_are_not_accepted_as_archives(tmp_path, data):
     (tmp_path / "x.tar.gz").write_bytes(data)
     with pytest.raises(UsageError, match="is not an archive of a votesync run"):
         unpacked(tmp_path / "x.tar.gz")
 
 
-def test_a_truncated_or_damaged_archive_is_rejected(run: store.Run, tmp_path: Path) -> None:
+def test_a_truncated_or_damaged_archive_is_rejected(run, tmp_path):
     pack_run(run, tmp_path / "run.tar.gz", force=False)
     whole = (tmp_path / "run.tar.gz").read_bytes()
     flipped = whole[:-6] + bytes([whole[-6] ^ 1]) + whole[-5:]

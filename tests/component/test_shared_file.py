@@ -1,12 +1,9 @@
 """The shared file on real files and on the simulated disk: every byte in place, no holes, no foreign data."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +15,7 @@ from tests.component.disk_bench import Bench, OsBench, SimBench, make_rounds
 
 
 @pytest.fixture(params=["os", "sim"])
-def bench(request: pytest.FixtureRequest, tmp_path: Path) -> Bench:
+def bench(request, tmp_path):
     return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
 
 
@@ -26,7 +23,7 @@ def output(bench: Bench) -> str:
     return f"{bench.root}/output.txt"
 
 
-def test_the_file_is_created_empty_and_world_readable(tmp_path: Path) -> None:
+def test_the_file_is_created_empty_and_world_readable(tmp_path):
     bench = OsBench(str(tmp_path / "shared"))
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.size() == 0
@@ -34,14 +31,14 @@ def test_the_file_is_created_empty_and_world_readable(tmp_path: Path) -> None:
     file.close()
 
 
-def test_rule_40_opening_does_not_change_the_file(bench: Bench) -> None:
+def test_rule_40_opening_does_not_change_the_file(bench):
     bench.put(output(bench), b"old bytes")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.size() == 9
     assert bench.get(output(bench)) == b"old bytes"
 
 
-def test_rule_39_writes_go_to_their_offset(bench: Bench) -> None:
+def test_rule_39_writes_go_to_their_offset(bench):
     one = SharedFile.open(bench.mount(), bench.root)
     two = SharedFile.open(bench.mount(), bench.root)
     assert one.write(0, b"aaaa") is None
@@ -50,7 +47,7 @@ def test_rule_39_writes_go_to_their_offset(bench: Bench) -> None:
     assert bench.get(output(bench)) == b"aaaabbbb"
 
 
-def test_rule_41_a_write_past_the_end_is_rejected(bench: Bench) -> None:
+def test_rule_41_a_write_past_the_end_is_rejected(bench):
     file = SharedFile.open(bench.mount(), bench.root)
     file.write(0, b"12345")
     assert file.write(6, b"x") == 5
@@ -58,7 +55,7 @@ def test_rule_41_a_write_past_the_end_is_rejected(bench: Bench) -> None:
     assert file.write(5, b"x") is None
 
 
-def test_a_removed_file_is_reopened(bench: Bench) -> None:
+def test_a_removed_file_is_reopened(bench):
     file = SharedFile.open(bench.mount(), bench.root)
     file.write(0, b"12345")
     bench.remove(output(bench))
@@ -68,7 +65,7 @@ def test_a_removed_file_is_reopened(bench: Bench) -> None:
     assert bench.get(output(bench)) == b"1234567"
 
 
-def test_a_replaced_file_is_reopened(bench: Bench) -> None:
+def test_a_replaced_file_is_reopened(bench):
     storage = bench.mount()
     file = SharedFile.open(storage, bench.root)
     file.write(0, b"12345")
@@ -85,7 +82,7 @@ def chunks(data: bytes, size: int) -> Iterator[bytes]:
 
 
 @pytest.mark.parametrize("size", [7, 4096, 10_000, 1 << 20])
-def test_rule_44_a_repair_writes_only_the_differences(bench: Bench, size: int) -> None:
+def test_rule_44_a_repair_writes_only_the_differences(bench, size):
     truth = b"".join(rendered(round_) for round_ in make_rounds(300))
     wrong = bytearray(truth[: len(truth) - 5000])
     wrong[9000] ^= 1
@@ -100,21 +97,21 @@ def test_rule_44_a_repair_writes_only_the_differences(bench: Bench, size: int) -
     assert file.repair(0, chunks(truth, size)) == Repair(0, len(truth), 0)
 
 
-def test_rule_40_a_repair_leaves_later_bytes_alone(bench: Bench) -> None:
+def test_rule_40_a_repair_leaves_later_bytes_alone(bench):
     bench.put(output(bench), b"abXdef more that this node does not know")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.repair(0, [b"abc", b"def"]) == Repair(0, 6, 1)
     assert bench.get(output(bench)) == b"abcdef more that this node does not know"
 
 
-def test_rule_41_a_repair_never_leaves_a_hole(bench: Bench) -> None:
+def test_rule_41_a_repair_never_leaves_a_hole(bench):
     bench.put(output(bench), b"abc")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.repair(5, [b"fgh"]) == Repair(5, 5, 0, short=3)
     assert bench.get(output(bench)) == b"abc"
 
 
-def test_a_shorter_file_is_a_valid_prefix(bench: Bench) -> None:
+def test_a_shorter_file_is_a_valid_prefix(bench):
     rounds = make_rounds(50)
     truth = b"".join(map(rendered, rounds))
     for length in (0, 1, rounds[9].end, rounds[9].end + 17, len(truth)):
@@ -126,7 +123,7 @@ def test_a_shorter_file_is_a_valid_prefix(bench: Bench) -> None:
         assert check.size == length
 
 
-def test_a_file_longer_than_the_log_is_not_a_mismatch(bench: Bench) -> None:
+def test_a_file_longer_than_the_log_is_not_a_mismatch(bench):
     rounds = make_rounds(5)
     bench.put(output(bench), b"".join(map(rendered, rounds)) + b"more")
     check = PrefixCheck(SharedFile.open(bench.mount(), bench.root))
@@ -135,7 +132,7 @@ def test_a_file_longer_than_the_log_is_not_a_mismatch(bench: Bench) -> None:
     assert check.mismatch_at is None
 
 
-def test_the_first_mismatch_is_reported_and_reset_by_a_truncation(bench: Bench) -> None:
+def test_the_first_mismatch_is_reported_and_reset_by_a_truncation(bench):
     rounds = make_rounds(50)
     truth = bytearray(b"".join(map(rendered, rounds)))
     place = rounds[20].offset + 3
@@ -166,7 +163,7 @@ def take(
     )
 
 
-def test_rule_28_a_node_without_its_journal_is_rejected(bench: Bench) -> None:
+def test_rule_28_a_node_without_its_journal_is_rejected(bench):
     SharedFile.open(bench.mount(), bench.root)
     take(bench, 1, b"a" * 16, fresh=True)
     take(bench, 1, b"a" * 16, fresh=True)
@@ -177,7 +174,7 @@ def test_rule_28_a_node_without_its_journal_is_rejected(bench: Bench) -> None:
         take(bench, 1, b"b" * 16, fresh=False)
 
 
-def test_the_mark_of_a_later_version_blames_nobody(bench: Bench) -> None:
+def test_the_mark_of_a_later_version_blames_nobody(bench):
     SharedFile.open(bench.mount(), bench.root)
     take(bench, 1, b"a" * 16, fresh=True)
     mark = f"{bench.root}/.votesync/c1/node_1"
@@ -186,7 +183,7 @@ def test_the_mark_of_a_later_version_blames_nobody(bench: Bench) -> None:
         take(bench, 1, b"a" * 16, fresh=False)
 
 
-def test_a_foreign_file_is_rejected_and_left_alone(bench: Bench) -> None:
+def test_a_foreign_file_is_rejected_and_left_alone(bench):
     bench.put(output(bench), b"dear diary")
     for _ in range(2):
         with pytest.raises(SharedFileError, match=r"output\.txt contains 10 bytes.*votesync up --fresh.*yourself"):
@@ -195,7 +192,7 @@ def test_a_foreign_file_is_rejected_and_left_alone(bench: Bench) -> None:
     assert bench.get(output(bench)) == b"dear diary"
 
 
-def test_another_clusters_marks_do_not_count(bench: Bench) -> None:
+def test_another_clusters_marks_do_not_count(bench):
     SharedFile.open(bench.mount(), bench.root)
     take(bench, 0, b"a" * 16, fresh=True, cluster="other")
     bench.put(output(bench), b"written by the other cluster")
@@ -203,7 +200,7 @@ def test_another_clusters_marks_do_not_count(bench: Bench) -> None:
         take(bench, 0, b"b" * 16, fresh=True)
 
 
-def test_a_node_may_join_after_the_others_have_written(bench: Bench) -> None:
+def test_a_node_may_join_after_the_others_have_written(bench):
     file = SharedFile.open(bench.mount(), bench.root)
     for node in range(4):
         take(bench, node, bytes((node,)) * 16, fresh=True)
@@ -232,7 +229,7 @@ class SlowSync(OsStorage):
 
 
 @pytest.mark.parametrize("ends", [False, True])
-def test_a_file_replaced_during_fsync_is_closed_afterwards(tmp_path: Path, ends: bool) -> None:
+def test_a_file_replaced_during_fsync_is_closed_afterwards(tmp_path, ends):
     storage = SlowSync()
     file = SharedFile.open(storage, str(tmp_path))
     file.write(0, b"abc")
@@ -256,7 +253,7 @@ def test_a_file_replaced_during_fsync_is_closed_afterwards(tmp_path: Path, ends:
 # --- a disk that fails ---
 
 
-def test_rule_25_short_writes_are_completed() -> None:
+def test_rule_25_short_writes_are_completed():
     bench = SimBench(2)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", 0, times=100)
@@ -265,7 +262,7 @@ def test_rule_25_short_writes_are_completed() -> None:
     assert bench.get(output(bench)) == b"y" * 1000
 
 
-def test_rule_60_a_reopened_file_does_not_report_earlier_failures() -> None:
+def test_rule_60_a_reopened_file_does_not_report_earlier_failures():
     bench = SimBench(3)
     files = [SharedFile.open(bench.mount(), bench.root) for _ in range(3)]
     files[0].write(0, b"abc")
@@ -283,7 +280,7 @@ def test_rule_60_a_reopened_file_does_not_report_earlier_failures() -> None:
     files[1].sync()
 
 
-def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened() -> None:
+def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened():
     bench = SimBench(3)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", errno.ESTALE)
@@ -294,7 +291,7 @@ def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened() -> None:
     assert ("open", output(bench)) in bench.disk.calls
 
 
-def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost() -> None:
+def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
     for rewrite in (False, True):
         bench = SimBench(4)
         storage = bench.disk.mount()
@@ -313,7 +310,7 @@ def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost() -> None:
         assert (bench.get(output(bench)) == b"durable doubtful") is rewrite
 
 
-def test_rule_26_a_new_file_survives_a_crash() -> None:
+def test_rule_26_a_new_file_survives_a_crash():
     for seed in range(10):
         bench = SimBench(seed)
         SharedFile.open(bench.mount(), bench.root)
@@ -321,7 +318,7 @@ def test_rule_26_a_new_file_survives_a_crash() -> None:
         assert output(bench) in bench.disk.names
 
 
-def test_a_claim_survives_a_crash() -> None:
+def test_a_claim_survives_a_crash():
     for seed in range(20):
         bench = SimBench(seed)
         SharedFile.open(bench.mount(), bench.root)

@@ -1,9 +1,6 @@
 """How `send` reads standard input: complete lines, as they arrive."""
 
-from __future__ import annotations
-
 import os
-from pathlib import Path
 
 import pytest
 
@@ -11,7 +8,7 @@ from votesync_cli.actions.input_lines import line_batches
 from votesync_cli.errors import UsageError
 
 
-def test_lines_are_sent_before_the_input_ends() -> None:
+def test_lines_are_sent_before_the_input_ends():
     source, sink = os.pipe()
     os.write(sink, b"one\ntw")
     batches = line_batches(source)
@@ -26,7 +23,7 @@ def test_lines_are_sent_before_the_input_ends() -> None:
 @pytest.mark.parametrize(
     ("encoding", "start"), [("utf-8", b"\xef\xbb\xbf"), ("utf-16-le", b"\xff\xfe"), ("utf-16-be", b"\xfe\xff"), ("cp1252", b"")]
 )
-def test_texts_arrive_in_utf_8_whatever_wrote_them(tmp_path: Path, encoding: str, start: bytes) -> None:
+def test_texts_arrive_in_utf_8_whatever_wrote_them(tmp_path, encoding, start):
     file, text = tmp_path / "text", "Größe;\tJörg\n\nEnde"
     file.write_bytes(start + text.encode(encoding))
     with file.open("rb") as source:
@@ -38,7 +35,7 @@ def test_texts_arrive_in_utf_8_whatever_wrote_them(tmp_path: Path, encoding: str
         list(line_batches(source.fileno(), "hex"))
 
 
-def test_a_large_file_is_split_without_loss(tmp_path: Path) -> None:
+def test_a_large_file_is_split_without_loss(tmp_path):
     file = tmp_path / "many.txt"
     file.write_bytes(b"".join(b"%d\n" % number for number in range(1_000_000)))
     with file.open("rb") as source:
@@ -48,6 +45,6 @@ def test_a_large_file_is_split_without_loss(tmp_path: Path) -> None:
     assert b"".join(batches) == file.read_bytes()
 
 
-def test_an_endless_line_is_rejected_before_it_fills_the_memory() -> None:
+def test_an_endless_line_is_rejected_before_it_fills_the_memory():
     with open("/dev/zero", "rb") as endless, pytest.raises(UsageError, match="too long"):
         next(line_batches(endless.fileno()))

@@ -8,14 +8,14 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
 from node_runtime.net.operator_port import MAX_CONNECTIONS
-from node_runtime.protocol.config import TLS_VARIABLES, TlsFiles
+from node_runtime.protocol.config import TLS_VARIABLES
 from node_runtime.tls import client_context
 from tests.ports import free_port, free_ports
 from tests.projects import generated
@@ -38,11 +38,11 @@ Begin = Callable[..., int]
 
 
 @pytest.fixture
-def begin(tmp_path: Path) -> Iterator[Begin]:
+def begin(tmp_path):
     """Start a supervisor with a command; returns its port."""
     processes: list[subprocess.Popen[bytes]] = []
 
-    def start(*command: str, **environment: str) -> int:
+    def start(*command, **environment):
         port = free_port()
         settings = {"STATE_DIR": str(tmp_path / "state"), "SUPERVISOR_PORT": str(port), "BIND": "127.0.0.1", "RUN": "a"}
         words = [sys.executable, "-m", "node_runtime", "supervise", *command]
@@ -70,7 +70,7 @@ def _log_end(link: SupervisorLink) -> bytes:
     return link.ask("read", file=about["log"], start=about["log_size"] - 500).body
 
 
-def test_it_signals_its_child_and_tells_what_became_of_it(begin: Begin) -> None:
+def test_it_signals_its_child_and_tells_what_became_of_it(begin):
     port = begin(sys.executable, "-c", TALKER)
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "both outputs are in the log")
@@ -88,7 +88,7 @@ def test_it_signals_its_child_and_tells_what_became_of_it(begin: Begin) -> None:
         until(lambda: _log(link) == b"up\nhere\n" * 2, "the log goes on")
 
 
-def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin: Begin, tmp_path: Path) -> None:
+def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin, tmp_path):
     for has_journal in (False, True):
         port = begin(sys.executable, "-c", TALKER, START_IF="data/state")
         with connected("127.0.0.1", port, "toy", None) as link:
@@ -98,7 +98,7 @@ def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin: Begin, t
         (tmp_path / "state" / "data" / "state").touch()
 
 
-def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin: Begin) -> None:
+def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin):
     port = begin(sys.executable, "-c", STUBBORN)
     with connected("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\n", "it ignores the signal")
@@ -106,7 +106,7 @@ def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin: Be
         assert link.ask("stop", timeout=0.1).header["exit_code"] == 137
 
 
-def test_a_supervisor_that_is_stopped_stops_its_child(begin: Begin, tmp_path: Path) -> None:
+def test_a_supervisor_that_is_stopped_stops_its_child(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
     with connected("127.0.0.1", port, "toy", None) as link:
         pid = link.ask("look").header["pid"]
@@ -123,7 +123,7 @@ def _only_node(state: Path) -> tuple[dict[str, str], int]:
 
 
 @pytest.mark.parametrize("joins", [False, True])
-def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin: Begin, tmp_path: Path, joins: bool) -> None:
+def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin, tmp_path, joins):
     settings, _ = _only_node(tmp_path / "state")
     port = begin(sys.executable, "-m", "node_runtime", "node", START_IF="data/state", **settings)
     with connected("127.0.0.1", port, "node 0", None) as link:
@@ -132,13 +132,13 @@ def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin: Be
         assert (b'"joins":true' in _log(link)) is joins
 
 
-def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp_path: Path) -> None:
+def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
     state = tmp_path / "state"
     settings, client = _only_node(state)
     port = begin(sys.executable, "-m", "node_runtime", "node", **settings)
     with connected("127.0.0.1", port, "node 0", None) as link:
 
-        def is_healthy() -> bool:
+        def is_healthy():
             try:
                 return link.ask("admin", request={"op": "health"}).header["answer"]["healthy"] is True
             except CommandFailed:
@@ -158,7 +158,7 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin: Begin, tmp
     assert b"hello" in (tmp_path / "copy" / "shared/output.txt").read_bytes()
 
 
-def test_a_copied_log_grows_and_begins_anew_with_the_service(begin: Begin, tmp_path: Path) -> None:
+def test_a_copied_log_grows_and_begins_anew_with_the_service(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
     copy = mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:
@@ -173,11 +173,11 @@ def test_a_copied_log_grows_and_begins_anew_with_the_service(begin: Begin, tmp_p
         until(lambda: sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"anew\n", "another log")
 
 
-def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin, tmp_path: Path) -> None:
+def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin, tmp_path):
     port = begin(sys.executable, "-c", WRITER, LOG_BYTES=str(1 << 20))
     logs = tmp_path / "logs"
 
-    def lines() -> list[int]:
+    def lines():
         with mirrored_log(logs, "toy").open("rb") as stream:
             return [int(line) for line in b"".join(pieces(stream, 1 << 16)).split() if len(line) == 100]
 
@@ -199,14 +199,14 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin: Begin,
     "request_",
     [{"op": "read", "file": "../secret"}, {"op": "read", "file": "/etc/passwd"}, {"op": "run", "command": ["sh"]}, {"op": "x"}],
 )
-def test_it_serves_its_own_files_and_programs_only(begin: Begin, tmp_path: Path, request_: dict[str, object]) -> None:
+def test_it_serves_its_own_files_and_programs_only(begin, tmp_path, request_):
     (tmp_path / "secret").write_text("key")
     port = begin()
     with connected("127.0.0.1", port, "toy", None) as link, pytest.raises(CommandFailed, match="refused"):
         link.ask(str(request_.pop("op")), **request_)  # type: ignore[arg-type]  # whatever the case names
 
 
-def test_a_program_that_takes_too_long_is_given_up(begin: Begin) -> None:
+def test_a_program_that_takes_too_long_is_given_up(begin):
     port = begin(sys.executable, "-c", TALKER)
     nowhere = free_port()
     words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{nowhere}", "--timeout", "30"]
@@ -214,16 +214,16 @@ def test_a_program_that_takes_too_long_is_given_up(begin: Begin) -> None:
         link.ask("run", b"hello\n", 0.5, command=words)
 
 
-def test_without_certificates_it_does_not_listen_to_other_machines(begin: Begin) -> None:
+def test_without_certificates_it_does_not_listen_to_other_machines(begin):
     port = begin(BIND="0.0.0.0")
     assert not _listens(port)
 
 
-def test_only_the_operator_of_its_cluster_gets_in(begin: Begin, tmp_path: Path) -> None:
+def test_only_the_operator_of_its_cluster_gets_in(begin, tmp_path):
     own, other = open_authority(tmp_path / "own", "lab"), open_authority(tmp_path / "other", "lab")
     port = begin(BIND="0.0.0.0", CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(0), strict=True)))
 
-    def look(files: TlsFiles) -> str:
+    def look(files):
         with connected("127.0.0.1", port, "toy", client_context(own.operator().ca, files)) as link:
             return str(link.ask("look").header["state"])
 
@@ -235,7 +235,7 @@ def test_only_the_operator_of_its_cluster_gets_in(begin: Begin, tmp_path: Path) 
         link.ask("look")
 
 
-def test_half_open_handshakes_do_not_keep_the_operator_out(begin: Begin, tmp_path: Path) -> None:
+def test_half_open_handshakes_do_not_keep_the_operator_out(begin, tmp_path):
     own = open_authority(tmp_path / "own", "lab")
     port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(0), strict=True)))
     crowd = [socket.create_connection(("127.0.0.1", port)) for _ in range(MAX_CONNECTIONS + 10)]
@@ -245,7 +245,7 @@ def test_half_open_handshakes_do_not_keep_the_operator_out(begin: Begin, tmp_pat
         stranger.close()
 
 
-def test_a_service_cannot_answer_for_another_one(begin: Begin, tmp_path: Path) -> None:
+def test_a_service_cannot_answer_for_another_one(begin, tmp_path):
     own = open_authority(tmp_path / "own", "lab")
     port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(1), strict=True)))
     context = client_context(str(own.ca), own.operator())
@@ -255,7 +255,7 @@ def test_a_service_cannot_answer_for_another_one(begin: Begin, tmp_path: Path) -
         pass
 
 
-def test_half_a_reply_is_none() -> None:
+def test_half_a_reply_is_none():
     here, there = socket.socketpair()
     with here, there:
         there.sendall(b'{"ok":true,"length":10,"body":10}\nhalf')
@@ -288,7 +288,7 @@ class OneService:
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> ComposeProject:
+def project(tmp_path):
     """A cluster with one node."""
     return generated(tmp_path, cluster="lab", nodes=1, copies=True, tls=True)
 
@@ -302,9 +302,7 @@ def _engine(project: ComposeProject, begin: Begin, *command: str) -> tuple[Swarm
 
 
 @pytest.mark.parametrize("has_journal", [False, True])
-def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(
-    begin: Begin, project: ComposeProject, has_journal: bool
-) -> None:
+def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin, project, has_journal):
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
     engine.seats.begin_soon(project, "cluster_sync_1", "a")
     engine.seats.close()
@@ -316,9 +314,7 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(
     assert manager.marked == ({"cluster_sync_1"} if has_journal else set())
 
 
-def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(
-    begin: Begin, project: ComposeProject, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(begin, project, monkeypatch):
     monkeypatch.setattr("votesync_cli.engines.swarm.seats._FIRST_START", 0.3)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
     engine.seats.begin_soon(project, "cluster_sync_1", "another run")
@@ -328,7 +324,7 @@ def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_
         assert link.ask("look").header["state"] == "created"
 
 
-def test_who_follows_the_file_gets_only_what_is_new(begin: Begin, project: ComposeProject) -> None:
+def test_who_follows_the_file_gets_only_what_is_new(begin, project):
     engine, _ = _engine(project, begin)
     assert engine.news(project, 0, 0.0) == b""
     output = project.directory / "state" / "shared" / "output.txt"
@@ -341,7 +337,7 @@ def test_who_follows_the_file_gets_only_what_is_new(begin: Begin, project: Compo
     assert engine.news(project, 25, 0.0) == b""
 
 
-def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin: Begin, tmp_path: Path) -> None:
+def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin, tmp_path):
     port = begin(RUN="a")
     log, copy = tmp_path / "state" / "log-a", mirrored_log(tmp_path / "logs", "toy")
     with connected("127.0.0.1", port, "toy", None) as link:

@@ -1,7 +1,5 @@
 """The application behind `votesync top`, driven by keys and clicks, with five nodes in memory. The verbs are the real ones."""
 
-from __future__ import annotations
-
 import html
 import re
 import time
@@ -96,7 +94,7 @@ class Seen:
 
 
 @pytest.fixture
-def lab(project: ComposeProject, monkeypatch: pytest.MonkeyPatch) -> Voting:
+def lab(project, monkeypatch):
     """The engine that every verb finds."""
     engine = Voting(project)
     monkeypatch.setattr(choice, "select", lambda *_: engine)
@@ -117,7 +115,7 @@ def drive(lab: Voting, project: ComposeProject, test: Test, size: tuple[int, int
 
 
 @pytest.mark.parametrize("size", [(60, 24), (80, 24), (140, 50)])
-def test_the_cluster_fits_the_terminal(lab: Voting, project: ComposeProject, size: tuple[int, int]) -> None:
+def test_the_cluster_fits_the_terminal(lab, project, size):
     async def test(seen: Seen) -> None:
         shown = "c: node 1 leads term 1, 5 of 5 nodes healthy", "    31 ", "node 1 leads term 1 with the votes"
         text = await seen.sees(*shown, "Kill", "Partition", "Help", "Quit")
@@ -130,7 +128,7 @@ def test_the_cluster_fits_the_terminal(lab: Voting, project: ComposeProject, siz
     drive(lab, project, test, size)
 
 
-def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab: Voting, project: ComposeProject) -> None:
+def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab, project):
     async def test(seen: Seen) -> None:
         await seen.press("j", "ctrl+k")
         await seen.hears("Killed node 1")
@@ -146,7 +144,7 @@ def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab: Voting, pro
     assert verbs == ["kill", "start", "pause", "unpause", "stop", "start", "stop"]
 
 
-def test_marked_nodes_are_meant_together(lab: Voting, project: ComposeProject) -> None:
+def test_marked_nodes_are_meant_together(lab, project):
     async def test(seen: Seen) -> None:
         await seen.press("space", "j", "j", "space", "c")
         await seen.hears("Cut ")
@@ -165,7 +163,7 @@ def test_marked_nodes_are_meant_together(lab: Voting, project: ComposeProject) -
     drive(lab, project, test)
 
 
-def test_enter_reads_on(lab: Voting, project: ComposeProject) -> None:
+def test_enter_reads_on(lab, project):
     async def test(seen: Seen) -> None:
         await seen.press("enter")
         await seen.sees("Log of node 0", "r31", "votes yes")
@@ -186,7 +184,7 @@ def test_enter_reads_on(lab: Voting, project: ComposeProject) -> None:
     assert not any(call.startswith(("stop", "kill")) for call in lab.calls)
 
 
-def test_a_click_on_a_key_does_the_same(lab: Voting, project: ComposeProject) -> None:
+def test_a_click_on_a_key_does_the_same(lab, project):
     async def test(seen: Seen) -> None:
         await seen.pilot.click("Keys", offset=(3, 0))
         await seen.hears("Killed node 0")
@@ -194,7 +192,7 @@ def test_a_click_on_a_key_does_the_same(lab: Voting, project: ComposeProject) ->
     drive(lab, project, test)
 
 
-def test_the_palette_knows_the_actions(lab: Voting, project: ComposeProject) -> None:
+def test_the_palette_knows_the_actions(lab, project):
     async def test(seen: Seen) -> None:
         await seen.press("ctrl+p", *"partit")
         await seen.sees("Isolate the selected nodes from all others")
@@ -204,7 +202,7 @@ def test_the_palette_knows_the_actions(lab: Voting, project: ComposeProject) -> 
     drive(lab, project, test)
 
 
-def test_it_ends_when_the_cluster_is_gone(lab: Voting, project: ComposeProject) -> None:
+def test_it_ends_when_the_cluster_is_gone(lab, project):
     async def test(seen: Seen) -> None:
         lab.is_gone = True
         await eventually(lambda: not seen.app.is_running)

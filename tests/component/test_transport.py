@@ -1,7 +1,5 @@
 """Nodes that communicate over real sockets: in order, in batches, across restarts of a peer, with bounded queues."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any
@@ -23,8 +21,8 @@ def big(size: int) -> Forward:
 
 
 @each_loop
-def test_five_nodes_all_hear_each_other_in_order(loop: str) -> None:
-    async def main() -> None:
+def test_five_nodes_all_hear_each_other_in_order(loop):
+    async def main():
         peers = peers_of(5)
         for peer in peers:
             await peer.transport.start()
@@ -50,8 +48,8 @@ def test_five_nodes_all_hear_each_other_in_order(loop: str) -> None:
 
 
 @each_loop
-def test_large_and_small_messages_keep_their_order(loop: str) -> None:
-    async def main() -> None:
+def test_large_and_small_messages_keep_their_order(loop):
+    async def main():
         one, two = peers_of(2)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
@@ -64,8 +62,8 @@ def test_large_and_small_messages_keep_their_order(loop: str) -> None:
 
 
 @each_loop
-def test_the_largest_frame_gets_through(loop: str) -> None:
-    async def main() -> None:
+def test_the_largest_frame_gets_through(loop):
+    async def main():
         one, two = peers_of(2)
         async with one, two:
             await eventually(lambda: one.linked())
@@ -77,8 +75,8 @@ def test_the_largest_frame_gets_through(loop: str) -> None:
     run(main(), loop)
 
 
-def test_nothing_is_sent_before_flush() -> None:
-    async def main() -> None:
+def test_nothing_is_sent_before_flush():
+    async def main():
         one, two = peers_of(2)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
@@ -93,8 +91,8 @@ def test_nothing_is_sent_before_flush() -> None:
     run(main())
 
 
-def test_messages_to_a_dead_link_are_dropped_and_counted() -> None:
-    async def main() -> None:
+def test_messages_to_a_dead_link_are_dropped_and_counted():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             one.say(1, vote(1), vote(2))
@@ -106,8 +104,8 @@ def test_messages_to_a_dead_link_are_dropped_and_counted() -> None:
 
 
 @each_loop
-def test_a_returning_peer_is_reconnected(loop: str) -> None:
-    async def main() -> None:
+def test_a_returning_peer_is_reconnected(loop):
+    async def main():
         one, two = peers_of(2)
         async with one:
             for life in range(3):
@@ -125,8 +123,8 @@ def test_a_returning_peer_is_reconnected(loop: str) -> None:
     run(main(), loop)
 
 
-def test_a_node_that_took_over_a_seat_is_found_at_its_own_address() -> None:
-    async def main() -> None:
+def test_a_node_that_took_over_a_seat_is_found_at_its_own_address():
+    async def main():
         one, two = peers_of(2)
         moved = free_addresses(1)[0]
         async with one, Peer(0, {0: two.address, 1: one.address}):  # somebody else has the port of the node before
@@ -141,10 +139,10 @@ def test_a_node_that_took_over_a_seat_is_found_at_its_own_address() -> None:
     run(main())
 
 
-def test_rule_88_a_former_node_at_the_old_address_is_passed_over() -> None:
+def test_rule_88_a_former_node_at_the_old_address_is_passed_over():
     """Node 1 was replaced, but its old process still runs where everybody looks first."""
 
-    async def main() -> None:
+    async def main():
         one, former = Peer(0, addresses := free_addresses(2)), Peer(1, addresses, journal=b"f" * 16)
         moved = free_addresses(1)[0]
         async with one, former:
@@ -160,10 +158,10 @@ def test_rule_88_a_former_node_at_the_old_address_is_passed_over() -> None:
     run(main())
 
 
-def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version() -> None:
+def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():
     """It never answers, and hangs up on whoever speaks on a connection that it opened."""
 
-    async def main() -> None:
+    async def main():
         one, _ = peers_of(2)
         tag, loop = one.config.cluster_tag, asyncio.get_running_loop()
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server, socket.socket() as own:
@@ -191,8 +189,8 @@ def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version() -
     run(main())
 
 
-def test_a_port_in_use_raises_an_os_error() -> None:
-    async def main() -> None:
+def test_a_port_in_use_raises_an_os_error():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             with pytest.raises(OSError, match="in use"):
@@ -202,8 +200,8 @@ def test_a_port_in_use_raises_an_os_error() -> None:
 
 
 @each_loop
-def test_connections_send_small_frames_at_once_and_notice_a_peer_that_vanished(loop: str) -> None:
-    async def main() -> None:
+def test_connections_send_small_frames_at_once_and_notice_a_peer_that_vanished(loop):
+    async def main():
         with socket.create_server(("127.0.0.1", 0)) as server:
             _, writer = await asyncio.open_connection(*server.getsockname())
             wire: Any = writer.transport
@@ -218,8 +216,8 @@ def test_connections_send_small_frames_at_once_and_notice_a_peer_that_vanished(l
     run(main(), loop)
 
 
-def test_host_names_are_resolved_and_an_unknown_one_does_no_harm() -> None:
-    async def main() -> None:
+def test_host_names_are_resolved_and_an_unknown_one_does_no_harm():
+    async def main():
         addresses = free_addresses(3)
         addresses[1] = Address("localhost", addresses[1].port)
         addresses[2] = Address("no..name", addresses[2].port)
@@ -233,8 +231,8 @@ def test_host_names_are_resolved_and_an_unknown_one_does_no_harm() -> None:
 
 
 @each_loop
-def test_rule_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit(loop: str) -> None:
-    async def main() -> None:
+def test_rule_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit(loop):
+    async def main():
         one, _ = peers_of(2, sweep_seconds=0.05)
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as deaf:
             async with one:
@@ -258,8 +256,8 @@ def test_rule_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit(loop
 
 
 @each_loop
-def test_a_slow_reader_is_not_disconnected(loop: str) -> None:
-    async def main() -> None:
+def test_a_slow_reader_is_not_disconnected(loop):
+    async def main():
         one, _ = peers_of(2, sweep_seconds=LIMIT)  # the test sweeps, however slow the machine is
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as slow:
             async with one:
@@ -295,8 +293,8 @@ async def dialled_by(one: Peer, server: socket.socket) -> tuple[socket.socket, s
 
 
 @each_loop
-def test_rule_63_urgent_frames_overtake_unread_bulk_data(loop: str) -> None:
-    async def main() -> None:
+def test_rule_63_urgent_frames_overtake_unread_bulk_data(loop):
+    async def main():
         one, _ = peers_of(2)
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
             async with one:
@@ -318,8 +316,8 @@ def test_rule_63_urgent_frames_overtake_unread_bulk_data(loop: str) -> None:
 
 
 @each_loop
-def test_rule_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again(loop: str) -> None:
-    async def main() -> None:
+def test_rule_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again(loop):
+    async def main():
         one, _ = peers_of(2)
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
             async with one:
@@ -339,8 +337,8 @@ def test_rule_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again
     run(main(), loop)
 
 
-def test_a_delay_with_much_pending_data_counts_as_a_busy_link() -> None:
-    async def main() -> None:
+def test_a_delay_with_much_pending_data_counts_as_a_busy_link():
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
@@ -355,8 +353,8 @@ def test_a_delay_with_much_pending_data_counts_as_a_busy_link() -> None:
 
 
 @each_loop
-def test_the_end_of_a_write_only_connection_is_noticed(loop: str) -> None:
-    async def main() -> None:
+def test_the_end_of_a_write_only_connection_is_noticed(loop):
+    async def main():
         one, _ = peers_of(2)
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
             async with one:
@@ -369,8 +367,8 @@ def test_the_end_of_a_write_only_connection_is_noticed(loop: str) -> None:
     run(main(), loop)
 
 
-def test_a_peer_that_writes_to_our_connection_is_disconnected() -> None:
-    async def main() -> None:
+def test_a_peer_that_writes_to_our_connection_is_disconnected():
+    async def main():
         one, _ = peers_of(2)
         with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
             async with one:
@@ -382,8 +380,8 @@ def test_a_peer_that_writes_to_our_connection_is_disconnected() -> None:
                 bulk.close()
 
 
-def test_rule_85_a_link_is_not_up_before_the_other_side_has_said_welcome() -> None:
-    async def main() -> None:
+def test_rule_85_a_link_is_not_up_before_the_other_side_has_said_welcome():
+    async def main():
         one, _ = peers_of(2)
         answers = {
             b"HTTP/1.1 400 Bad Request\r\n\r\n": "no votesync node answers there (wrong magic number)",
@@ -418,15 +416,15 @@ class Faulty(Peer):
 
 
 @each_loop
-def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up(loop: str) -> None:
-    async def work() -> None:
+def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up(loop):
+    async def work():
         addresses = free_addresses(2)
         one = Peer(0, addresses)
         welcome = encode_answer(one.config.cluster_tag, 1)
         ended = asyncio.Event()
         wires: list[asyncio.StreamWriter] = []
 
-        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def serve(reader, writer):
             wires.append(writer)
             if len(wires) == 2:
                 writer.write(welcome)
@@ -450,10 +448,10 @@ def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up(loop: str) -
 
 @each_loop
 @pytest.mark.parametrize("error", [ValueError("a bug"), OSError(28, "No space left on device")], ids=["bug", "disk"])
-def test_rule_54_exceptions_of_a_callback_reach_the_loops_handler(loop: str, error: Exception) -> None:
+def test_rule_54_exceptions_of_a_callback_reach_the_loops_handler(loop, error):
     """asyncio keeps an OSError that passes through a protocol to itself: it takes it for the socket's."""
 
-    async def main() -> None:
+    async def main():
         addresses = free_addresses(2)
         one, two = Peer(0, addresses), Faulty(error, 1, addresses)
         caught: list[object] = []

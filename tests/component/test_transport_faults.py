@@ -1,7 +1,5 @@
 """Faults on real links: they affect only what a node sends (a cut also what it receives), and expire."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 
@@ -32,8 +30,8 @@ class Stamping(FaultyPeer):
 
 
 @pytest.mark.parametrize("where", ["sender", "receiver"])
-def test_a_cut_applies_in_one_direction_at_either_end_and_heals(where: str) -> None:
-    async def main() -> None:
+def test_a_cut_applies_in_one_direction_at_either_end_and_heals(where):
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
@@ -54,8 +52,8 @@ def test_a_cut_applies_in_one_direction_at_either_end_and_heals(where: str) -> N
     run(main())
 
 
-def test_a_cut_expires() -> None:
-    async def main() -> None:
+def test_a_cut_expires():
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
@@ -71,8 +69,8 @@ def test_a_cut_expires() -> None:
 
 
 @each_loop
-def test_delayed_messages_arrive_late_in_order_and_without_another_flush(loop: str) -> None:
-    async def main() -> None:
+def test_delayed_messages_arrive_late_in_order_and_without_another_flush(loop):
+    async def main():
         addresses = free_addresses(2)
         one, two = FaultyPeer(0, addresses), Stamping(1, addresses)
         async with one, two:
@@ -89,8 +87,8 @@ def test_delayed_messages_arrive_late_in_order_and_without_another_flush(loop: s
     run(main(), loop)
 
 
-def test_duplicated_dropped_and_reordered_messages() -> None:
-    async def main() -> None:
+def test_duplicated_dropped_and_reordered_messages():
+    async def main():
         one, two, three, four = peers_of(4, FaultyPeer)
         async with one, two, three, four:
             await eventually(lambda: one.linked())
@@ -111,8 +109,8 @@ def test_duplicated_dropped_and_reordered_messages() -> None:
 
 
 @each_loop
-def test_a_narrow_link_delays_in_proportion_tells_its_writer_and_lets_votes_pass(loop: str) -> None:
-    async def main() -> None:
+def test_a_narrow_link_delays_in_proportion_tells_its_writer_and_lets_votes_pass(loop):
+    async def main():
         addresses = free_addresses(2)
         one, two = Stamping(0, addresses), Stamping(1, addresses)
         async with one, two:
@@ -135,8 +133,8 @@ def test_a_narrow_link_delays_in_proportion_tells_its_writer_and_lets_votes_pass
     run(main(), loop)
 
 
-def test_what_waits_for_a_narrow_link_leaves_at_once_when_it_is_healed() -> None:
-    async def main() -> None:
+def test_what_waits_for_a_narrow_link_leaves_at_once_when_it_is_healed():
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())
@@ -152,8 +150,8 @@ def test_what_waits_for_a_narrow_link_leaves_at_once_when_it_is_healed() -> None
     run(main())
 
 
-def test_a_closed_link_drops_its_delayed_messages() -> None:
-    async def main() -> None:
+def test_a_closed_link_drops_its_delayed_messages():
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one:
             async with two:
@@ -172,8 +170,8 @@ def test_a_closed_link_drops_its_delayed_messages() -> None:
     run(main())
 
 
-def test_rule_52_delayed_data_is_limited() -> None:
-    async def main() -> None:
+def test_rule_52_delayed_data_is_limited():
+    async def main():
         one, two = peers_of(2, FaultyPeer)
         async with one, two:
             await eventually(lambda: one.linked())

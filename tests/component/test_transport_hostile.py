@@ -1,7 +1,5 @@
 """Unknown, forged and broken peers at the peer port are rejected, limited, and do not harm others (rules 51 to 53)."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket
@@ -51,8 +49,8 @@ REFUSED = {
 
 
 @each_loop
-def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_other(loop: str) -> None:
-    async def main() -> None:
+def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_other(loop):
+    async def main():
         one, two, three = peers_of(3)
         async with one, two, three:
             await eventually(lambda: two.linked())
@@ -71,8 +69,8 @@ def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_other(lo
     run(main(), loop)
 
 
-def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not() -> None:
-    async def main() -> None:
+def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             stranger = await Stranger.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
@@ -83,8 +81,8 @@ def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not
     run(main())
 
 
-def test_rule_51_an_announced_length_allocates_no_memory() -> None:
-    async def main() -> None:
+def test_rule_51_an_announced_length_allocates_no_memory():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
@@ -96,8 +94,8 @@ def test_rule_51_an_announced_length_allocates_no_memory() -> None:
     run(main())
 
 
-def test_rule_89_a_node_without_a_version_in_common_is_named_with_what_to_do() -> None:
-    async def main() -> None:
+def test_rule_89_a_node_without_a_version_in_common_is_named_with_what_to_do():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             later = await Stranger.dial(one.address, codec.encode_hello(TAG, 1, 9, 12))
@@ -110,8 +108,8 @@ def test_rule_89_a_node_without_a_version_in_common_is_named_with_what_to_do() -
     run(main())
 
 
-def test_a_frame_may_arrive_byte_by_byte() -> None:
-    async def main() -> None:
+def test_a_frame_may_arrive_byte_by_byte():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             data = frame(1) + frame(2)
@@ -142,8 +140,8 @@ class Wire:
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.integers(0, 3000), min_size=1, max_size=8), st.lists(st.integers(0, 10_000), max_size=12))
-def test_segment_boundaries_do_not_matter(sizes: list[int], cuts: list[int]) -> None:
-    async def main() -> None:
+def test_segment_boundaries_do_not_matter(sizes, cuts):
+    async def main():
         peer = Peer(0, free_addresses(2))
         port = PeerPort(peer.config, peer, Reports(peer))
         messages = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
@@ -163,8 +161,8 @@ def test_segment_boundaries_do_not_matter(sizes: list[int], cuts: list[int]) -> 
 
 
 @each_loop
-def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does_not(loop: str) -> None:
-    async def main() -> None:
+def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does_not(loop):
+    async def main():
         one, two = peers_of(2, sweep_seconds=0.03)
         async with one, two:
             await eventually(lambda: two.linked())
@@ -185,8 +183,8 @@ def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does_not(l
 
 
 @each_loop
-def test_rule_52_unidentified_connections_are_limited_and_never_block_a_peer(loop: str) -> None:
-    async def main() -> None:
+def test_rule_52_unidentified_connections_are_limited_and_never_block_a_peer(loop):
+    async def main():
         one, two = peers_of(2)
         async with one:
             crowd = [await Stranger.dial(one.address) for _ in range(150)]
@@ -204,10 +202,10 @@ def test_rule_52_unidentified_connections_are_limited_and_never_block_a_peer(loo
 
 
 @each_loop
-def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(loop: str) -> None:
+def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(loop):
     """A node id is only a claim. An impostor may deliver, like an old connection of the peer, but the peer keeps working."""
 
-    async def main() -> None:
+    async def main():
         one, two = peers_of(2, sweep_seconds=0.03)
         async with one, two:
             await eventually(lambda: two.linked())
@@ -228,8 +226,8 @@ def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(loop: 
     run(main(), loop)
 
 
-def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections() -> None:
-    async def main() -> None:
+def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             dead = [await Stranger.dial(one.address, frame(number)) for number in range(PER_PEER)]
@@ -246,8 +244,8 @@ def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections() -> 
 
 
 @each_loop
-def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected(loop: str) -> None:
-    async def main() -> None:
+def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected(loop):
+    async def main():
         one, _ = peers_of(2, sweep_seconds=0.02)
         async with one:
             stranger = await Stranger.dial(one.address, frame(0)[:20])
@@ -264,8 +262,8 @@ def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected(loop: str) 
     run(main(), loop)
 
 
-def test_rule_53_the_old_and_the_new_connection_of_a_peer_both_deliver() -> None:
-    async def main() -> None:
+def test_rule_53_the_old_and_the_new_connection_of_a_peer_both_deliver():
+    async def main():
         one, _ = peers_of(2)
         async with one:
             old = await Stranger.dial(one.address, frame(1))
@@ -280,8 +278,8 @@ def test_rule_53_the_old_and_the_new_connection_of_a_peer_both_deliver() -> None
 
 
 @pytest.mark.parametrize("seconds", [0.03])
-def test_a_foreign_node_at_a_peers_address_is_never_mistaken_for_it(seconds: float) -> None:
-    async def main() -> None:
+def test_a_foreign_node_at_a_peers_address_is_never_mistaken_for_it(seconds):
+    async def main():
         addresses = free_addresses(2)
         one, other = Peer(0, addresses, sweep_seconds=seconds), Peer(1, addresses, cluster="another", sweep_seconds=seconds)
         async with one, other:

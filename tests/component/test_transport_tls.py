@@ -1,12 +1,9 @@
 """Peers that speak TLS: who gets in, who does not, and what the node says of it."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -23,12 +20,12 @@ from votesync_cli.project.authority import Authority, open_authority
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+def authority(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("bench"), CLUSTER)
 
 
 @pytest.fixture(scope="module")
-def another(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+def another(tmp_path_factory):
     """The authority of another cluster that has the same name."""
     return open_authority(tmp_path_factory.mktemp("another"), CLUSTER)
 
@@ -51,8 +48,8 @@ async def dial(address: Address, context: ssl.SSLContext, *frames: bytes) -> byt
 
 
 @each_loop
-def test_peers_exchange_messages_of_every_size_over_tls(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_peers_exchange_messages_of_every_size_over_tls(loop, authority):
+    async def main():
         one, two = peers(authority)
         async with one, two:
             await eventually(lambda: one.linked() and two.linked())
@@ -72,9 +69,7 @@ def test_peers_exchange_messages_of_every_size_over_tls(loop: str, authority: Au
 
 
 @each_loop
-def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(
-    loop: str, authority: Authority, another: Authority, tmp_path: Path
-) -> None:
+def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(loop, authority, another, tmp_path):
     two = authority.node(2)
     operator, stranger = authority.operator(), another.node(1)
     cases: list[tuple[str, TlsFiles | None, str]] = [
@@ -84,7 +79,7 @@ def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(
         (operator.ca, operator, "operator 0 of cluster bench claims to be node 1"),
     ]
 
-    async def main() -> None:
+    async def main():
         one, member = peers(authority)
         tag = one.config.cluster_tag
         async with one, member:
@@ -105,8 +100,8 @@ def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(
 
 
 @each_loop
-def test_a_plain_connection_to_a_tls_port_is_refused_with_a_reason(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_a_plain_connection_to_a_tls_port_is_refused_with_a_reason(loop, authority):
+    async def main():
         one, two = peers(authority)
         plain = Peer(1, dict(two.config.peers))
         async with one, plain:
@@ -139,8 +134,8 @@ async def recorded(target: Address, recordings: list[bytearray]) -> AsyncIterato
         yield Address(*server.sockets[0].getsockname())
 
 
-def test_what_a_peer_said_cannot_be_replayed(authority: Authority) -> None:
-    async def main() -> None:
+def test_what_a_peer_said_cannot_be_replayed(authority):
+    async def main():
         one, two = peers(authority)
         recordings: list[bytearray] = []
         async with recorded(one.address, recordings) as detour, one:
@@ -163,8 +158,8 @@ def test_what_a_peer_said_cannot_be_replayed(authority: Authority) -> None:
 
 
 @each_loop
-def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_more(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_more(loop, authority):
+    async def main():
         one, two, three = peers(authority, 3)
         async with one, two, three:
             await eventually(lambda: one.linked() and two.linked() and three.linked())
@@ -186,8 +181,8 @@ def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_more(l
 
 
 @each_loop
-def test_rule_52_half_open_handshakes_by_the_hundred_harm_nobody(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_rule_52_half_open_handshakes_by_the_hundred_harm_nobody(loop, authority):
+    async def main():
         one, two = peers(authority)
         async with one:
             crowd = [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
@@ -207,8 +202,8 @@ def test_rule_52_half_open_handshakes_by_the_hundred_harm_nobody(loop: str, auth
 
 
 @each_loop
-def test_a_member_that_sends_garbage_is_hung_up_on(loop: str, authority: Authority) -> None:
-    async def main() -> None:
+def test_a_member_that_sends_garbage_is_hung_up_on(loop, authority):
+    async def main():
         one, two = peers(authority)
         tls = two.config.tls
         async with one:
@@ -235,8 +230,8 @@ class Clogged:
         return self.size
 
 
-def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too() -> None:
-    async def main() -> None:
+def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too():
+    async def main():
         connection = Outbound(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
         connection._wire = cast(Any, Clogged())
         assert [connection.is_stalled() for _ in range(STALLED_SWEEPS)] == [False] * (STALLED_SWEEPS - 1) + [True]

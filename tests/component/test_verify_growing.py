@@ -1,9 +1,6 @@
 """`verify` on copies of the file that grow while it gathers the evidence."""
 
-from __future__ import annotations
-
 import threading
-from pathlib import Path
 
 import pytest
 from verify_maker import file_of, good_rounds, write_histories
@@ -11,7 +8,6 @@ from verify_maker import file_of, good_rounds, write_histories
 from tests.component.local_projects import node, project
 from tests.component.memory_engine import MemoryEngine
 from tests.waiting import LIMIT
-from votesync_cli.project.compose_file import ComposeProject
 from votesync_cli.runs.case import Case
 from votesync_cli.verify.check import check
 
@@ -20,7 +16,7 @@ ROUNDS = MORE[:4]
 
 
 @pytest.fixture
-def copies(tmp_path: Path) -> ComposeProject:
+def copies(tmp_path):
     """Two copies. The first one lacks a round that clients were answered."""
     made = project(tmp_path, *[node(tmp_path, each, FILE="copies", SHARED_DIR=f"/shared/node_{each}") for each in range(2)])
     for path, has in zip(made.outputs.values(), (3, 4), strict=True):

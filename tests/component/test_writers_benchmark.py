@@ -1,7 +1,5 @@
 """`python -m benchmarks writers` counts what a killed writer takes with it."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Iterator
@@ -33,7 +31,7 @@ def all_at_last(path: Path) -> Iterator[writers.Write]:
 
 
 @pytest.mark.parametrize(("writer", "is_safe"), [(one_by_one, True), (all_at_last, False)])
-def test_lines_that_died_with_their_writer_are_missing(writer: object, is_safe: bool, tmp_path: Path) -> None:
+def test_lines_that_died_with_their_writer_are_missing(writer, is_safe, tmp_path):
     done = writers.run(tmp_path, replace(FILE, writer=writer), 100, kills=True)
     assert 50 <= done.due[0] <= 60
     assert done.present[0] >= done.due[0] if is_safe else done.present[0] == 0

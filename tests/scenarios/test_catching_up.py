@@ -1,7 +1,5 @@
 """A returning node: the leader finds out what it has before sending anything, and sends only the missing rounds."""
 
-from __future__ import annotations
-
 from node_runtime.core.steps import LinkChanged
 from node_runtime.protocol.messages import Ballot
 from tests.scenarios.harness import Group
@@ -25,7 +23,7 @@ def absent_at_the_election(rounds: int, missed: int) -> Group:
     return group
 
 
-def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds() -> None:
+def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds():
     """A new leader knows nothing of that node yet. Starting at round 1 would keep a node busy with rounds that it has."""
     group = absent_at_the_election(rounds=40, missed=3)
     held = group.peers[2].state.log.last.index
@@ -46,7 +44,7 @@ def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds() -> None:
     assert group.peers[2].state.log.last == group.peers[1].state.log.last
 
 
-def test_after_a_short_link_failure_a_node_gets_the_unconfirmed_rounds() -> None:
+def test_after_a_short_link_failure_a_node_gets_the_unconfirmed_rounds():
     group = Group(3)
     leader = group.elect(0)
     group.submit(0, msg(seq=1))
@@ -64,7 +62,7 @@ def test_after_a_short_link_failure_a_node_gets_the_unconfirmed_rounds() -> None
     assert group.peers[2].state.log.last == leader.state.log.last
 
 
-def test_a_vote_on_a_missed_round_and_a_no_op_is_logged_for_the_missed_round() -> None:
+def test_a_vote_on_a_missed_round_and_a_no_op_is_logged_for_the_missed_round():
     group = Group(3)
     group.elect(0)
     group.drop = lambda sender, receiver, message: receiver == 2

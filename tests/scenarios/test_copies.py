@@ -1,7 +1,5 @@
 """A copy of the file on every node: when it grows, when clients are answered, how it is repaired (rules 71 to 73)."""
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.core.steps import FileShort
@@ -28,7 +26,7 @@ def sizes(group: Group) -> list[int]:
     return [len(file) for file in group.files]
 
 
-def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_report_everybody() -> None:
+def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_report_everybody():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Written)
     three(group)
@@ -51,7 +49,7 @@ def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_
 
 
 @pytest.mark.parametrize("policy", list(Policy))
-def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader(policy: Policy) -> None:
+def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader(policy):
     group = seated(policy=policy)
     three(group)
     group.advance(10)
@@ -60,7 +58,7 @@ def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader
     assert group.files == [truth(group)] * 3
 
 
-def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted() -> None:
+def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, msg("c", 1, 5, 2))
@@ -69,7 +67,7 @@ def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted() -> None:
     assert sizes(group) == [0, 0, 0]
 
 
-def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_gone() -> None:
+def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_gone():
     group = seated()
     three(group)
     group.advance(100)
@@ -85,7 +83,7 @@ def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_go
     assert group.files[1] == written
 
 
-def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message() -> None:
+def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message():
     group = seated()
     behind = group.peers[2]
     behind.file_error = "no space left"
@@ -101,7 +99,7 @@ def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message(
     assert health_of(behind.state) == (True, "")
 
 
-def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired() -> None:
+def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
     group = seated()
     group.asleep.add(2)
     for seq in range(1, 2 * AT_ONCE):
@@ -117,7 +115,7 @@ def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repai
 
 @pytest.mark.parametrize("node", [0, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize("harm", ["cut", "gone", "changed", "continued"])
-def test_rule_73_a_damaged_copy_is_repaired_while_the_node_runs(node: int, harm: str) -> None:
+def test_rule_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm):
     group = seated()
     three(group)
     group.advance(2500)
@@ -132,7 +130,7 @@ def test_rule_73_a_damaged_copy_is_repaired_while_the_node_runs(node: int, harm:
     assert group.files == [truth(group)] * 3
 
 
-def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone() -> None:
+def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone():
     group = seated()
     three(group)
     group.advance(2500)
@@ -144,7 +142,7 @@ def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone() ->
     assert group.files[2] == b"".join(rendered(log.round(index)) for index in range(1, group.peers[2].state.upto.written + 1))
 
 
-def test_a_new_leader_fills_its_copy_and_the_others_follow() -> None:
+def test_a_new_leader_fills_its_copy_and_the_others_follow():
     group = seated(nodes=5)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver != 0
     for node in (1, 2, 3):

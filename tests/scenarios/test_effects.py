@@ -1,7 +1,5 @@
 """The execution of an output, in order, by the real `Duties`, journal and shared file on a simulated disk."""
 
-from __future__ import annotations
-
 import errno
 import random
 from collections.abc import Iterable
@@ -110,7 +108,7 @@ class Process:
 
 
 @pytest.fixture
-def disk() -> SimDisk:
+def disk():
     return SimDisk(random.Random(1))
 
 
@@ -126,17 +124,17 @@ def alone(disk: SimDisk) -> Process:
     return process
 
 
-def test_rule_01_both_copies_of_the_vote_are_fsynced_before_it_is_sent(disk: SimDisk) -> None:
+def test_rule_01_both_copies_of_the_vote_are_fsynced_before_it_is_sent(disk):
     done = Process(disk).run(Received(1, VoteRequest(3, 0, 0, pre=False)))
     assert done == ["pwrite state", "fdatasync state"] * 2 + ["say VoteReply"]
 
 
-def test_rule_66_the_first_timer_starts_when_the_disk_is_done(disk: SimDisk) -> None:
+def test_rule_66_the_first_timer_starts_when_the_disk_is_done(disk):
     process = Process(disk)
     assert process.core.state.now == process.fsyncs * FSYNC > 0
 
 
-def test_rule_66_the_core_learns_how_long_the_disk_took(disk: SimDisk) -> None:
+def test_rule_66_the_core_learns_how_long_the_disk_took(disk):
     process = Process(disk)
     process.run(Received(1, VoteRequest(1, 0, 0, pre=False)))
     assert process.core.state.election.slack == 2 * 2 * FSYNC, "the vote is fsynced twice"
@@ -144,7 +142,7 @@ def test_rule_66_the_core_learns_how_long_the_disk_took(disk: SimDisk) -> None:
     assert process.core.state.election.slack == 2 * FSYNC
 
 
-def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk: SimDisk) -> None:
+def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
     process = Process(disk)
     process.run(Received(1, VoteRequest(3, 0, 0, pre=False)))
     disk.crash()
@@ -153,14 +151,14 @@ def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk: S
     assert again.said == [VoteReply(3, 3, False, False, again.journal.identity)]
 
 
-def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk: SimDisk) -> None:
+def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
     done = Process(disk).run(from_leader(chain((1, []), (1, [msg("b", 1, 1, 1)]))))
     assert [step for step in done if "state" not in step] == [
         "flush", "pwrite journal", "fdatasync journal", "say Vote",
     ]  # fmt: skip
 
 
-def test_promise_1_accepted_rounds_survive_a_power_failure(disk: SimDisk) -> None:
+def test_promise_1_accepted_rounds_survive_a_power_failure(disk):
     rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
     process = Process(disk)
     process.run(from_leader(rounds))
@@ -170,7 +168,7 @@ def test_promise_1_accepted_rounds_survive_a_power_failure(disk: SimDisk) -> Non
     assert [log.round(index) for index in (1, 2)] == rounds
 
 
-def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk: SimDisk) -> None:
+def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk):
     process = Process(disk)
     process.run(after=1000)
     process.run(Received(1, VoteReply(0, 1, True, True)))
@@ -178,7 +176,7 @@ def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk: SimDisk) 
     assert done == ["say Ballot", "say Ballot", "flush", "pwrite journal", "fdatasync journal"]
 
 
-def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(disk: SimDisk) -> None:
+def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(disk):
     process = alone(disk)
     process.run(Submitted([msg()], process))
     done = process.run(after=20)
@@ -188,7 +186,7 @@ def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(di
     assert disk.content(FILE) == rendered(process.core.state.log.last)
 
 
-def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_used_again(disk: SimDisk) -> None:
+def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_used_again(disk):
     process = Process(disk)
     disk.fail("fdatasync", errno.EIO, path="/journal/")
     rounds = chain((1, []), (1, [msg()]))
@@ -199,7 +197,7 @@ def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_us
     assert not [message for message in process.said if isinstance(message, Vote)]
 
 
-def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk: SimDisk) -> None:
+def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
     process = Process(disk)
     process.run(from_leader(chain((1, []), (1, [msg()]))))
     process.storage.kill()
@@ -212,7 +210,7 @@ def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk: SimDis
     assert again.said == [Vote(2, 1, 0, No.STALE_TERM, again.journal.identity)]
 
 
-def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continues(disk: SimDisk) -> None:
+def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continues(disk):
     process = alone(disk)
     process.run(Submitted([msg()], process))
     process.run(after=20)
@@ -228,7 +226,7 @@ def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continu
 
 
 @pytest.mark.parametrize("call", ["pwrite", "pread", "info_at", "open"])
-def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers(disk: SimDisk, call: str) -> None:
+def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers(disk, call):
     process = alone(disk)
     disk.fail(call, errno.ENOSPC, times=1 << 30, path="output")
     disk.fail("fdatasync", errno.ENOSPC, path="output")
@@ -243,7 +241,7 @@ def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers
     assert process.core.state.file_error == ""
 
 
-def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk: SimDisk) -> None:
+def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
     process = Process(disk, nodes=1)
     other = disk.mount()
     handle = other.open(FILE)
@@ -260,7 +258,7 @@ def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk: SimDi
     assert "file_errors" not in process.core.state.counters
 
 
-def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(disk: SimDisk) -> None:
+def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(disk):
     process = alone(disk)
     process.run(Submitted([msg("a", seq, seq) for seq in range(1, 30)], process))
     process.run(after=20)
@@ -271,7 +269,7 @@ def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(di
     assert disk.content(FILE) == whole
 
 
-def test_a_file_that_an_editor_has_saved_under_its_name_is_repaired_from_its_beginning(disk: SimDisk) -> None:
+def test_a_file_that_an_editor_has_saved_under_its_name_is_repaired_from_its_beginning(disk):
     process = alone(disk)
     process.run(Submitted([msg("a", seq, seq) for seq in range(1, 30)], process))
     for _ in range(3):
@@ -284,7 +282,7 @@ def test_a_file_that_an_editor_has_saved_under_its_name_is_repaired_from_its_beg
     assert disk.content(FILE) == whole
 
 
-def test_a_file_longer_than_the_decided_log_is_rejected_as_foreign(disk: SimDisk) -> None:
+def test_a_file_longer_than_the_decided_log_is_rejected_as_foreign(disk):
     process = Process(disk, nodes=1)
     handle = process.storage.open(FILE)
     process.storage.pwrite(handle, b"my diary\n", 0)
@@ -293,7 +291,7 @@ def test_a_file_longer_than_the_decided_log_is_rejected_as_foreign(disk: SimDisk
     assert disk.content(FILE) == b"my diary\n"
 
 
-def test_rule_40_bytes_after_the_decided_ones_are_left_alone(disk: SimDisk) -> None:
+def test_rule_40_bytes_after_the_decided_ones_are_left_alone(disk):
     process = alone(disk)
     process.run(Submitted([msg()], process))
     process.run(after=20)
@@ -303,7 +301,7 @@ def test_rule_40_bytes_after_the_decided_ones_are_left_alone(disk: SimDisk) -> N
     assert disk.content(FILE) == whole + b"of a newer leader\n"
 
 
-def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk: SimDisk) -> None:
+def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk):
     process = alone(disk)
     seq = 0
     while process.core.state.log.last.end < 5 * 1024 * 1024:
@@ -324,7 +322,7 @@ def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk: Sim
 
 
 @pytest.mark.parametrize("harm", ["changed", "cut", "continued", "as it was"])
-def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk: SimDisk, harm: str) -> None:
+def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
     process = Process(disk, nodes=1, has_copy=True)
     process.run(after=1000)
     process.run(Submitted([msg("a", 1), msg("b", 1, 2)], process))
@@ -344,7 +342,7 @@ def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk: SimDisk, harm: str
     assert disk.content(FILE) == right
 
 
-def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk: SimDisk) -> None:
+def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):
     disk.put("/shared/.votesync/duties/node_0", REPLACED)
     disk.put(FILE, b"decided long ago\n")
     process = Process(disk, has_copy=True)
@@ -354,12 +352,12 @@ def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk: SimDi
     assert disk.content(FILE) == b"decided long ago\n"
 
 
-def test_messages_to_several_peers_are_broadcast_once(disk: SimDisk) -> None:
+def test_messages_to_several_peers_are_broadcast_once(disk):
     process = Process(disk, nodes=5)
     said: list[tuple[list[NodeId], PeerMessage]] = []
     message = Written(1, 1, bytes(16), 0, 0, last=True)
 
-    def broadcast(peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
+    def broadcast(peers, message, *, bulk=False):
         said.append((list(peers), message))
 
     process.broadcast = broadcast  # type: ignore[method-assign]

@@ -1,7 +1,5 @@
 """The shared file: found too short, compared again, continued by the next leader (rules 41 and 44)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from node_runtime.core.intake import Accepted
@@ -36,7 +34,7 @@ def truth(group: Group, node: int = 0) -> bytes:
     return b"".join(rendered(log.round(index)) for index in range(1, log.decided + 1))
 
 
-def test_rule_41_a_file_that_is_too_short_is_reported_and_compared_again() -> None:
+def test_rule_41_a_file_that_is_too_short_is_reported_and_compared_again():
     group = seated()
     three(group)
     group.advance(100)
@@ -49,7 +47,7 @@ def test_rule_41_a_file_that_is_too_short_is_reported_and_compared_again() -> No
     assert group.file.startswith(whole)
 
 
-def test_rule_41_a_leader_that_finds_the_file_too_short_compares_again() -> None:
+def test_rule_41_a_leader_that_finds_the_file_too_short_compares_again():
     group = seated()
     three(group)
     group.advance(100)
@@ -60,7 +58,7 @@ def test_rule_41_a_leader_that_finds_the_file_too_short_compares_again() -> None
     assert b"\0" not in group.file
 
 
-def test_rule_41_after_a_report_of_a_short_file_the_leader_compares_immediately() -> None:
+def test_rule_41_after_a_report_of_a_short_file_the_leader_compares_immediately():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, msg("c", 1, 5, 2))
@@ -71,7 +69,7 @@ def test_rule_41_after_a_report_of_a_short_file_the_leader_compares_immediately(
     assert (out.writes, leader.leading.absent_until) == ([], {})
 
 
-def test_rule_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_size() -> None:
+def test_rule_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_size():
     rounds = chain((1, [msg("a", 1)]), (1, [msg("a", 2, 2)]), (1, [msg("a", 3, 3)]))
     group = Group(3)
     for me in range(3):
@@ -84,7 +82,7 @@ def test_rule_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_
     assert [event["start"] for event in group.peers[0].events if event["event"] == "repair"] == [rounds[0].end]
 
 
-def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too() -> None:
+def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too():
     rounds = chain((1, []), (1, [msg("a", 1)]), (1, [msg("a", 2, 2)]))
     peer = solo(term=1, journal=rounds, decided=3)
     ballot = heartbeat(log_of(rounds), 1, decided=3, written=3)
@@ -98,14 +96,14 @@ def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too() -> None:
     assert step(peer, (1, Vote(2, 1, 4, No.YES))).compare == [Compare(2, 4, reopen=True)]
 
 
-def test_rule_44_a_follower_learns_from_the_leader_what_is_fsynced() -> None:
+def test_rule_44_a_follower_learns_from_the_leader_what_is_fsynced():
     group = seated()
     three(group)
     group.advance(3000)
     assert [peer.state.upto.synced for peer in group.peers] == [2, 2, 2]
 
 
-def test_rule_44_a_new_leader_grants_no_turn_before_the_file_is_compared() -> None:
+def test_rule_44_a_new_leader_grants_no_turn_before_the_file_is_compared():
     rounds = chain((1, [msg("a", 1), msg("b", 1, 2, 1)]), (1, [msg("a", 2, 2)]))
     group = Group(1)
     peer = group.restart(0, journal=rounds, hard=HardState(1, 0), decided=2, synced=1)
@@ -124,7 +122,7 @@ def test_rule_44_a_new_leader_grants_no_turn_before_the_file_is_compared() -> No
     assert peer.core.step(group.now, [Compared(3, 4, 0, 0)]).answers == [Accepted("x", "a", [(3, 4, rounds[1].end)])]
 
 
-def test_a_new_leader_continues_where_the_old_one_stopped() -> None:
+def test_a_new_leader_continues_where_the_old_one_stopped():
     group = seated(nodes=5)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver != 0
     for node in (1, 2, 3):
@@ -140,7 +138,7 @@ def test_a_new_leader_continues_where_the_old_one_stopped() -> None:
     assert [len(group.peers[node].acks) for node in (1, 2, 3)] == [1, 1, 1]
 
 
-def test_a_truncated_file_is_noticed_even_without_traffic() -> None:
+def test_a_truncated_file_is_noticed_even_without_traffic():
     group = seated()
     three(group)
     group.advance(2500)
@@ -150,7 +148,7 @@ def test_a_truncated_file_is_noticed_even_without_traffic() -> None:
     assert group.file == whole
 
 
-def test_noops_are_skipped() -> None:
+def test_noops_are_skipped():
     peer = solo(journal=noops(1, 1, 1), term=1)
     log: Log = peer.state.log
     assert [log.round(index).size for index in (1, 2, 3)] == [0, 0, 0]
@@ -163,7 +161,7 @@ def test_noops_are_skipped() -> None:
     assert group.peers[0].state.upto.written == 5
 
 
-def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newer_leader() -> None:
+def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newer_leader():
     group = Group(3)
     first = group.peers[0]
     first.held = []
@@ -181,7 +179,7 @@ def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newe
     assert isinstance(first.state.role, Follower)
 
 
-def test_rule_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader() -> None:
+def test_rule_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader():
     group = Group(3)
     first = group.peers[0]
     first.held = []
@@ -198,14 +196,14 @@ def test_rule_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader()
     assert out.compare == []
 
 
-def test_rule_68_a_confirmed_leader_reports_foreign_bytes() -> None:
+def test_rule_68_a_confirmed_leader_reports_foreign_bytes():
     group = Group(3)
     group.file += b"my diary\n"
     first = group.elect(0)
     assert first.foreign[0] == 0
 
 
-def test_rule_60_a_leader_that_cannot_write_the_file_steps_down_for_another() -> None:
+def test_rule_60_a_leader_that_cannot_write_the_file_steps_down_for_another():
     group = seated()
     first = group.peers[0]
     first.file_error = "the mount is gone"
@@ -222,7 +220,7 @@ def test_rule_60_a_leader_that_cannot_write_the_file_steps_down_for_another() ->
     assert (first.state.file_error, len(first.acks)) == ("", 2)
 
 
-def test_rule_60_the_leader_writes_for_a_node_that_cannot_write_the_file() -> None:
+def test_rule_60_the_leader_writes_for_a_node_that_cannot_write_the_file():
     group = seated()
     group.peers[2].file_error = "the mount is gone"
     three(group)

@@ -1,7 +1,5 @@
 """Rules 29 to 33: who may disturb a leader, when a leader steps down, and progress with partial connectivity."""
 
-from __future__ import annotations
-
 from itertools import combinations, permutations
 
 import pytest
@@ -15,7 +13,7 @@ from tests.unit.node_maker import log_of, msg
 Links = set[tuple[int, int]]
 
 
-def test_the_messages_of_an_election() -> None:
+def test_the_messages_of_an_election():
     group = Group(3)
     group.advance(399)
     assert transcript(group, VoteRequest, VoteReply) == script("""
@@ -31,7 +29,7 @@ def test_the_messages_of_an_election() -> None:
     assert group.leaders == [0]
 
 
-def test_candidates_that_split_the_votes_wait_for_different_times() -> None:
+def test_candidates_that_split_the_votes_wait_for_different_times():
     waits = []
     for node in (0, 1):
         peer = solo(node)
@@ -45,7 +43,7 @@ def test_candidates_that_split_the_votes_wait_for_different_times() -> None:
 # --- PreVote ---
 
 
-def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer() -> None:
+def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer():
     peer = solo(term=4)
     before = peer.deadline
     peer.group.now += 10 * MILLI
@@ -56,7 +54,7 @@ def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer() -> None:
     assert step(peer, (2, VoteRequest(5, 9, 9, pre=True))).early == [(2, VoteReply(4, 5, True, True))]
 
 
-def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term() -> None:
+def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term():
     group = Group(3)
     group.elect(0)
     group.drop = lambda sender, receiver, message: 2 in (sender, receiver)
@@ -70,7 +68,7 @@ def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term() -> None:
     assert group.peers[2].state.term == 1, "it comes back without a disturbance"
 
 
-def test_rule_29_no_pre_vote_for_the_current_term() -> None:
+def test_rule_29_no_pre_vote_for_the_current_term():
     peer = solo(term=5)
     assert step(peer, (1, VoteRequest(5, 9, 9, pre=True))).early == [(1, VoteReply(5, 5, True, False))]
 
@@ -78,7 +76,7 @@ def test_rule_29_no_pre_vote_for_the_current_term() -> None:
 # --- CheckQuorum ---
 
 
-def test_rule_30_a_leader_without_contact_to_a_majority_steps_down() -> None:
+def test_rule_30_a_leader_without_contact_to_a_majority_steps_down():
     group = Group(5)
     leader = group.elect(0)
     group.advance(100)
@@ -90,7 +88,7 @@ def test_rule_30_a_leader_without_contact_to_a_majority_steps_down() -> None:
     assert [event["event"] for event in leader.events if event["event"] == "step_down"] == ["step_down"]
 
 
-def test_rule_30_a_leader_with_contact_to_a_majority_stays() -> None:
+def test_rule_30_a_leader_with_contact_to_a_majority_stays():
     group = Group(5)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: bool({3, 4} & {sender, receiver})
@@ -102,7 +100,7 @@ def test_rule_30_a_leader_with_contact_to_a_majority_stays() -> None:
 # --- stickiness ---
 
 
-def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests() -> None:
+def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests():
     peer = solo()
     step(peer, (1, heartbeat(log_of([]), 1)))
     peer.group.now += 399 * MILLI
@@ -115,7 +113,7 @@ def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests() -> None:
     assert out.early == [(2, VoteReply(7, 7, False, True))]
 
 
-def test_rule_31_a_vote_request_alone_does_not_unseat_a_leader() -> None:
+def test_rule_31_a_vote_request_alone_does_not_unseat_a_leader():
     group = Group(3)
     leader = group.elect(0)
     step(leader, (2, VoteRequest(9, 9, 9, pre=False)))
@@ -123,7 +121,7 @@ def test_rule_31_a_vote_request_alone_does_not_unseat_a_leader() -> None:
     assert leader.state.term == 1
 
 
-def test_rule_31_a_node_with_a_higher_term_is_not_stuck() -> None:
+def test_rule_31_a_node_with_a_higher_term_is_not_stuck():
     """Its term came from an election that nobody else noticed: the leader learns it from the answer to its heartbeat."""
     group = Group(3)
     group.elect(0)
@@ -137,7 +135,7 @@ def test_rule_31_a_node_with_a_higher_term_is_not_stuck() -> None:
     assert [peer.state.log.sessions.last("c") for peer in group.peers] == [1, 1, 1]
 
 
-def test_rule_31_an_outdated_ballot_and_pre_vote_are_answered() -> None:
+def test_rule_31_an_outdated_ballot_and_pre_vote_are_answered():
     peer = solo(term=9)
     out = step(peer, (1, heartbeat(log_of([]), 2)), (2, VoteRequest(3, 0, 0, pre=True)))
     assert out.replies == [(1, Vote(9, 1, 0, No.STALE_TERM))]
@@ -167,7 +165,7 @@ def pairs(links: Links, nodes: int) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("links", GRAPHS, ids=lambda links: " ".join(f"{a}>{b}" for a, b in sorted(links)) or "none")
-def test_rule_32_three_nodes_make_progress_whenever_their_links_allow(links: Links) -> None:
+def test_rule_32_three_nodes_make_progress_whenever_their_links_allow(links):
     """Two that hear each other are a majority: one of them leads and their messages are decided and written."""
     group = only(links)
     group.advance(3000)
@@ -197,7 +195,7 @@ FIVE: dict[str, list[tuple[int, int]]] = {
 
 
 @pytest.mark.parametrize("shape", FIVE)
-def test_rule_32_five_nodes_with_partial_links_make_progress(shape: str) -> None:
+def test_rule_32_five_nodes_with_partial_links_make_progress(shape):
     links = {pair for one, other in FIVE[shape] for pair in ((one, other), (other, one))}
     group = Group(5)
     group.elect(0)
@@ -212,7 +210,7 @@ def test_rule_32_five_nodes_with_partial_links_make_progress(shape: str) -> None
     assert (b"client x " in group.file) is True
 
 
-def test_a_dead_leader_is_replaced_and_nothing_is_lost() -> None:
+def test_a_dead_leader_is_replaced_and_nothing_is_lost():
     group = Group(5)
     group.elect(0)
     group.submit(1, msg("b", 1, 1, 1))
@@ -229,7 +227,7 @@ def test_a_dead_leader_is_replaced_and_nothing_is_lost() -> None:
     assert group.peers[0].state.log.last == group.peers[1].state.log.last
 
 
-def test_rule_33_a_leader_with_a_blocked_loop_sends_no_heartbeat() -> None:
+def test_rule_33_a_leader_with_a_blocked_loop_sends_no_heartbeat():
     group = Group(3)
     group.elect(0)
     group.asleep.add(0)
@@ -238,7 +236,7 @@ def test_rule_33_a_leader_with_a_blocked_loop_sends_no_heartbeat() -> None:
     assert not [said for said in group.said if isinstance(said[2], Ballot)]
 
 
-def test_two_nodes_need_each_other() -> None:
+def test_two_nodes_need_each_other():
     group = Group(2)
     group.elect(0)
     group.drop = lambda sender, receiver, message: True
@@ -249,7 +247,7 @@ def test_two_nodes_need_each_other() -> None:
     assert len(group.leaders) == 1
 
 
-def test_one_node_alone_is_a_cluster() -> None:
+def test_one_node_alone_is_a_cluster():
     group = Group(1)
     group.advance(1000)
     group.submit(0, msg())
@@ -261,7 +259,7 @@ def drop_requests(sender: int, receiver: int, message: PeerMessage) -> bool:
     return isinstance(message, VoteRequest) and not message.pre
 
 
-def test_an_election_without_a_winner_is_repeated() -> None:
+def test_an_election_without_a_winner_is_repeated():
     group = Group(3)
     group.drop = drop_requests
     group.advance(3000)

@@ -1,7 +1,5 @@
 """Rule 57: what a leader says of itself is confirmed by a majority after it was asked (`Leader.ask`)."""
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.protocol.messages import Ballot, No, Vote
@@ -13,7 +11,7 @@ def beats(group: Group) -> int:
     return sum(receiver == 1 and isinstance(message, Ballot) for _, receiver, message in group.said)
 
 
-def test_rule_57_a_leader_is_confirmed_by_a_round_trip_after_the_question() -> None:
+def test_rule_57_a_leader_is_confirmed_by_a_round_trip_after_the_question():
     group = Group(5)
     leader = group.elect(0)
     number = leader.leading.ask()
@@ -24,7 +22,7 @@ def test_rule_57_a_leader_is_confirmed_by_a_round_trip_after_the_question() -> N
     assert leader.leading.confirmed >= number
 
 
-def test_rule_57_without_a_majority_nothing_is_confirmed() -> None:
+def test_rule_57_without_a_majority_nothing_is_confirmed():
     group = Group(5)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: bool({2, 3, 4} & {sender, receiver})
@@ -33,7 +31,7 @@ def test_rule_57_without_a_majority_nothing_is_confirmed() -> None:
     assert leader.leading.confirmed < number
 
 
-def test_rule_57_a_leader_replaced_during_a_pause_is_never_confirmed() -> None:
+def test_rule_57_a_leader_replaced_during_a_pause_is_never_confirmed():
     group = Group(3)
     old = group.elect(0)
     role = old.leading
@@ -47,7 +45,7 @@ def test_rule_57_a_leader_replaced_during_a_pause_is_never_confirmed() -> None:
     assert role.confirmed < number
 
 
-def test_rule_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader() -> None:
+def test_rule_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader():
     leader = Group(3).elect(0)
     before = leader.leading.request
     number = leader.leading.ask()
@@ -58,7 +56,7 @@ def test_rule_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader() -> Non
     assert leader.leading.confirmed >= number
 
 
-def test_rule_57_a_single_node_confirms_itself() -> None:
+def test_rule_57_a_single_node_confirms_itself():
     group = Group(1)
     group.advance(1000)
     leading = group.peers[0].leading
@@ -66,7 +64,7 @@ def test_rule_57_a_single_node_confirms_itself() -> None:
 
 
 @pytest.mark.parametrize("questions", [1, 1000])
-def test_concurrent_questions_share_a_round_trip(questions: int) -> None:
+def test_concurrent_questions_share_a_round_trip(questions):
     group = Group(3)
     leader = group.elect(0)
     group.now += MILLI

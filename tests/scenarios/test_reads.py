@@ -1,7 +1,5 @@
 """Rule 57: a node's answer about a session's numbers is current, or the node says that it cannot know."""
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.core.steps import Received
@@ -21,7 +19,7 @@ def requests(group: Group) -> int:
     return sum(isinstance(message, ReadRequest) for _, _, message in group.said)
 
 
-def test_every_node_knows_the_last_number_of_a_session_immediately() -> None:
+def test_every_node_knows_the_last_number_of_a_session_immediately():
     group = seated()
     group.submit(1, msg("m", 1, 5, 1), msg("m", 2, 6, 1))
     group.advance(50)
@@ -32,7 +30,7 @@ def test_every_node_knows_the_last_number_of_a_session_immediately() -> None:
     assert [peer.told for peer in group.peers] == [[("client", 2), ("client", 0)]] * 3
 
 
-def test_rule_57_a_lagging_node_answers_once_it_has_caught_up() -> None:
+def test_rule_57_a_lagging_node_answers_once_it_has_caught_up():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, msg("m", 1, 5, 1))
@@ -46,7 +44,7 @@ def test_rule_57_a_lagging_node_answers_once_it_has_caught_up() -> None:
     assert group.peers[2].told == [("client", 1)]
 
 
-def test_rule_57_a_leader_replaced_during_a_pause_gives_no_stale_answer() -> None:
+def test_rule_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
     group = seated()
     group.asleep.add(0)
     group.advance(3000)
@@ -61,7 +59,7 @@ def test_rule_57_a_leader_replaced_during_a_pause_gives_no_stale_answer() -> Non
     assert group.peers[0].told in ([("client", 1)], [("client", None)])
 
 
-def test_rule_57_a_new_leader_reports_what_the_old_one_decided() -> None:
+def test_rule_57_a_new_leader_reports_what_the_old_one_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(0, msg("m", 1, 5, 0))
@@ -80,7 +78,7 @@ def test_rule_57_a_new_leader_reports_what_the_old_one_decided() -> None:
 
 
 @pytest.mark.parametrize("node", [0, 2])
-def test_rule_57_without_a_majority_the_answer_is_no_quorum(node: int) -> None:
+def test_rule_57_without_a_majority_the_answer_is_no_quorum(node):
     group = seated()
     group.drop = lambda sender, receiver, message: 1 in (sender, receiver) or 2 in (sender, receiver)
     group.ask(node, "m")
@@ -91,7 +89,7 @@ def test_rule_57_without_a_majority_the_answer_is_no_quorum(node: int) -> None:
     assert (group.peers[node].state.intake.held, bool(group.peers[node].state.reads)) == (0, False)
 
 
-def test_rule_57_a_session_can_continue_at_a_lagging_node() -> None:
+def test_rule_57_a_session_can_continue_at_a_lagging_node():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, msg("m", 1, 5, 1))
@@ -102,11 +100,11 @@ def test_rule_57_a_session_can_continue_at_a_lagging_node() -> None:
     assert (group.peers[2].refused, [row[:3] for row in group.peers[2].acks]) == ([], [("client", "m", 2)])
 
 
-def test_a_node_on_a_slow_link_answers_though_it_repeats_its_request_before_each_reply() -> None:
+def test_a_node_on_a_slow_link_answers_though_it_repeats_its_request_before_each_reply():
     group = seated()
     late: list[tuple[int, ReadReply]] = []
 
-    def is_late(sender: int, receiver: int, message: object) -> bool:
+    def is_late(sender, receiver, message):
         if isinstance(message, ReadReply):
             late.append((group.now + 700 * MILLI, message))
         return isinstance(message, ReadReply)
@@ -121,7 +119,7 @@ def test_a_node_on_a_slow_link_answers_though_it_repeats_its_request_before_each
     assert group.peers[2].told == [("client", 0)]
 
 
-def test_concurrent_questions_share_a_request_to_the_leader() -> None:
+def test_concurrent_questions_share_a_request_to_the_leader():
     group = seated()
     group.said.clear()
     for _ in range(1000):
@@ -134,7 +132,7 @@ def test_concurrent_questions_share_a_request_to_the_leader() -> None:
 
 
 @pytest.mark.parametrize("lost", [ReadRequest, ReadReply])
-def test_a_lost_request_is_repeated(lost: type) -> None:
+def test_a_lost_request_is_repeated(lost):
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, lost)
     group.ask(2, "m")
@@ -144,7 +142,7 @@ def test_a_lost_request_is_repeated(lost: type) -> None:
     assert group.peers[2].told == [("client", 0)]
 
 
-def test_rule_37_the_last_number_is_already_in_the_file() -> None:
+def test_rule_37_the_last_number_is_already_in_the_file():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, msg("m", 1, 5, 1))
@@ -158,11 +156,11 @@ def test_rule_37_the_last_number_is_already_in_the_file() -> None:
     assert b"client m" in group.file
 
 
-def test_rule_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one() -> None:
+def test_rule_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one():
     group = seated()
     late: list[ReadReply] = []
 
-    def is_late(sender: int, receiver: int, message: object) -> bool:
+    def is_late(sender, receiver, message):
         if isinstance(message, ReadReply):
             late.append(message)
         return isinstance(message, ReadReply)

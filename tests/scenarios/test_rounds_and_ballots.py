@@ -1,7 +1,5 @@
 """Rules 9 to 18: proposing, matching, deciding; with a single core that gets chosen inputs, or with a few that communicate."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
@@ -54,7 +52,7 @@ def propose(peer: Peer, *messages: Message) -> list[Round]:
 # --- deciding ---
 
 
-def test_rule_09_a_round_of_an_older_term_is_not_decided_by_counting_copies() -> None:
+def test_rule_09_a_round_of_an_older_term_is_not_decided_by_counting_copies():
     """Raft's figure 8: round 2 of term 2 is with a majority, and yet it may still be replaced."""
     peer = lead(solo(nodes=5, term=3, journal=chain((1, []), (2, [msg()]))))
     step(peer, (1, yes(2, 4)), (2, yes(2, 4)), (3, yes(2, 4)), (4, yes(2, 4)))
@@ -63,12 +61,12 @@ def test_rule_09_a_round_of_an_older_term_is_not_decided_by_counting_copies() ->
     assert peer.state.log.decided == 3
 
 
-def test_rule_10_a_new_leader_proposes_a_noop_of_its_term() -> None:
+def test_rule_10_a_new_leader_proposes_a_noop_of_its_term():
     peer = lead(solo(term=3, journal=noops(1, 2)))
     assert (peer.state.log.last.index, peer.state.log.last.term, peer.state.log.round(3).count) == (3, 4, 0)
 
 
-def test_rule_10_a_new_leader_grants_no_turn_before_its_noop_is_decided() -> None:
+def test_rule_10_a_new_leader_grants_no_turn_before_its_noop_is_decided():
     rounds = chain((1, [msg("b", 1, node=1)]))
     peer = lead(solo(term=1, journal=rounds, decided=1))
     out = step(peer)
@@ -78,7 +76,7 @@ def test_rule_10_a_new_leader_grants_no_turn_before_its_noop_is_decided() -> Non
     assert len(out.compare) == 1
 
 
-def test_rule_13_a_follower_decides_only_up_to_the_confirmed_round() -> None:
+def test_rule_13_a_follower_decides_only_up_to_the_confirmed_round():
     rounds = noops(1, 1, 1)
     peer = solo(term=1, journal=[*rounds[:2], build_round(rounds[1], 1, Policy.TURNS, [msg()])])
     step(peer, (1, heartbeat(log_of(rounds[:1]), 2, decided=3)))
@@ -87,7 +85,7 @@ def test_rule_13_a_follower_decides_only_up_to_the_confirmed_round() -> None:
     assert peer.state.log.decided == 2
 
 
-def test_rule_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones() -> None:
+def test_rule_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones():
     peer = seated(nodes=5)
     peer.core.step(peer.group.now, [LinkChanged(node, False) for node in (2, 3, 4)])
     propose(peer, msg())
@@ -98,7 +96,7 @@ def test_rule_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones() 
     assert peer.state.log.decided == 2
 
 
-def test_rule_18_a_majority_of_four_nodes_is_three() -> None:
+def test_rule_18_a_majority_of_four_nodes_is_three():
     peer = lead(solo(nodes=4))
     step(peer, (1, yes(1, 1)))
     assert peer.state.log.decided == 0
@@ -109,7 +107,7 @@ def test_rule_18_a_majority_of_four_nodes_is_three() -> None:
 # --- a follower's log ---
 
 
-def test_rule_11_a_delayed_matching_ballot_does_not_truncate_the_log() -> None:
+def test_rule_11_a_delayed_matching_ballot_does_not_truncate_the_log():
     rounds = noops(1, 1, 1)
     peer = solo()
     step(peer, (1, heartbeat(log_of([]), 1, *rounds)))
@@ -119,7 +117,7 @@ def test_rule_11_a_delayed_matching_ballot_does_not_truncate_the_log() -> None:
     assert [vote for _, vote in out.replies] == [yes(1, 1), yes(0, 1)]
 
 
-def test_rule_11_a_follower_truncates_only_from_the_first_conflict() -> None:
+def test_rule_11_a_follower_truncates_only_from_the_first_conflict():
     old, new = noops(1, 1, 1, 1), noops(1, 1)
     new += noops(2, 2, after=new[-1])
     peer = solo(term=1, journal=old)
@@ -129,7 +127,7 @@ def test_rule_11_a_follower_truncates_only_from_the_first_conflict() -> None:
     assert peer.state.upto.persisted == 2
 
 
-def test_rule_11_rounds_replaced_within_a_step_are_not_written() -> None:
+def test_rule_11_rounds_replaced_within_a_step_are_not_written():
     old = noops(1, 1)
     new = [old[0], *noops(2, after=old[0])]
     peer = solo()
@@ -137,7 +135,7 @@ def test_rule_11_rounds_replaced_within_a_step_are_not_written() -> None:
     assert out.rounds == new
 
 
-def test_rule_12_a_conflict_below_the_decided_index_stops_the_process() -> None:
+def test_rule_12_a_conflict_below_the_decided_index_stops_the_process():
     ours, theirs = noops(1, 1), noops(2, 2)
     for ballot in (heartbeat(log_of(theirs), 2), heartbeat(log_of([]), 2, *theirs)):
         peer = solo(term=1, journal=ours, decided=2)
@@ -145,13 +143,13 @@ def test_rule_12_a_conflict_below_the_decided_index_stops_the_process() -> None:
             step(peer, (1, ballot))
 
 
-def test_a_gap_is_rejected_with_the_end_of_the_log() -> None:
+def test_a_gap_is_rejected_with_the_end_of_the_log():
     rounds = noops(1, 1, 1)
     out = step(solo(term=1, journal=rounds[:1]), (1, heartbeat(log_of(rounds), 1)))
     assert out.replies == [(1, Vote(1, 1, 1, No.GAP))]
 
 
-def test_rule_16_a_different_digest_is_a_conflict_even_if_index_and_term_match() -> None:
+def test_rule_16_a_different_digest_is_a_conflict_even_if_index_and_term_match():
     ours, theirs = chain((1, [msg(text="ours")])), chain((1, [msg(text="theirs")]))
     peer = solo(term=1, journal=ours)
     out = step(peer, (1, heartbeat(log_of(theirs), 1)))
@@ -159,7 +157,7 @@ def test_rule_16_a_different_digest_is_a_conflict_even_if_index_and_term_match()
     assert peer.state.log.decided == 0
 
 
-def test_rule_16_a_round_with_another_parent_is_rejected() -> None:
+def test_rule_16_a_round_with_another_parent_is_rejected():
     ours, theirs = noops(1), chain((1, [msg()]))
     stranger = replace(build_round(theirs[0], 1, Policy.TURNS, []), offset=0)
     out = step(solo(term=1, journal=ours), (1, replace(heartbeat(log_of(ours), 1), rounds=(stranger,))))
@@ -167,7 +165,7 @@ def test_rule_16_a_round_with_another_parent_is_rejected() -> None:
     assert out.rounds == []
 
 
-def test_at_a_conflict_a_follower_steps_back_a_whole_term_but_not_below_its_decided_index() -> None:
+def test_at_a_conflict_a_follower_steps_back_a_whole_term_but_not_below_its_decided_index():
     ours = noops(1, 2, 2, 2, 2)
     theirs = [*ours[:1], *noops(3, 3, 3, 3, after=ours[0])]
     for decided, wanted in ((0, 1), (3, 3)):
@@ -176,7 +174,7 @@ def test_at_a_conflict_a_follower_steps_back_a_whole_term_but_not_below_its_deci
         assert out.replies == [(1, Vote(3, 1, wanted, No.CONFLICT))]
 
 
-def test_a_leader_finds_the_last_common_round_and_sends_the_rest() -> None:
+def test_a_leader_finds_the_last_common_round_and_sends_the_rest():
     group = Group(3)
     same = noops(1)
     group.restart(0, hard=replace(group.peers[0].hard, term=5), journal=[*same, *noops(5, 5, after=same[0])])
@@ -191,7 +189,7 @@ def test_a_leader_finds_the_last_common_round_and_sends_the_rest() -> None:
 # --- what the leader believes ---
 
 
-def test_rule_14_the_match_index_never_decreases() -> None:
+def test_rule_14_the_match_index_never_decreases():
     peer = seated()
     propose(peer, msg())
     step(peer, (1, yes(2, 1)))
@@ -200,7 +198,7 @@ def test_rule_14_the_match_index_never_decreases() -> None:
     assert peer.leading.peers[1].next == 3
 
 
-def test_rule_14_a_rejection_never_revokes_a_confirmation() -> None:
+def test_rule_14_a_rejection_never_revokes_a_confirmation():
     peer = seated()
     propose(peer, msg())
     step(peer, (1, yes(2, 1)))
@@ -208,7 +206,7 @@ def test_rule_14_a_rejection_never_revokes_a_confirmation() -> None:
     assert (peer.leading.peers[1].match, peer.leading.peers[1].next) == (2, 3)
 
 
-def test_rule_14_a_stale_rejection_is_ignored() -> None:
+def test_rule_14_a_stale_rejection_is_ignored():
     peer = lead(solo(journal=noops(*[1] * 9), term=1))
     progress = peer.leading.peers[1]
     asked = peer.leading.request
@@ -220,13 +218,13 @@ def test_rule_14_a_stale_rejection_is_ignored() -> None:
     assert progress.next == 4
 
 
-def test_rule_14_a_vote_for_unknown_rounds_is_ignored() -> None:
+def test_rule_14_a_vote_for_unknown_rounds_is_ignored():
     peer = seated()
     step(peer, (1, yes(9, 1)))
     assert peer.leading.peers[1].match == 1
 
 
-def test_rule_15_a_durable_point_has_an_index_and_a_term() -> None:
+def test_rule_15_a_durable_point_has_an_index_and_a_term():
     old = noops(1, 1)
     new = [old[0], *noops(2, after=old[0])]
     peer = solo()
@@ -241,7 +239,7 @@ def test_rule_15_a_durable_point_has_an_index_and_a_term() -> None:
 # --- bounds ---
 
 
-def test_rule_17_rounds_in_flight_are_limited() -> None:
+def test_rule_17_rounds_in_flight_are_limited():
     peer = seated(rounds_in_flight=2)
     for seq in range(1, 6):
         propose(peer, msg(seq=seq, time=seq))
@@ -249,7 +247,7 @@ def test_rule_17_rounds_in_flight_are_limited() -> None:
     assert peer.leading.gathering.count == 3
 
 
-def test_rule_17_decided_but_unwritten_rounds_are_limited_too() -> None:
+def test_rule_17_decided_but_unwritten_rounds_are_limited_too():
     group = Group(3, rounds_in_flight=2)
     group.elect(0)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
@@ -265,7 +263,7 @@ def sent_to(group: Group, peer: int) -> list[int]:
     return [round_.index for ballot in ballots for round_ in ballot.rounds]
 
 
-def test_rule_62_the_bytes_in_flight_to_a_peer_are_limited() -> None:
+def test_rule_62_the_bytes_in_flight_to_a_peer_are_limited():
     group = Group(3, rounds_in_flight=64)
     leader = group.elect(0)
     group.advance(100)
@@ -281,7 +279,7 @@ def test_rule_62_the_bytes_in_flight_to_a_peer_are_limited() -> None:
     assert sent == sorted(set(sent)), "a slow answer is no reason to send anything again"
 
 
-def test_rule_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers() -> None:
+def test_rule_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers():
     group = Group(3)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: sender == 1 and isinstance(message, Vote)
@@ -296,7 +294,7 @@ def test_rule_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers() -
     assert group.peers[1].state.log.last == leader.state.log.last
 
 
-def test_rule_62_a_reply_about_earlier_rounds_does_not_end_a_probe() -> None:
+def test_rule_62_a_reply_about_earlier_rounds_does_not_end_a_probe():
     peer = seated()
     for seq in (1, 2):
         propose(peer, msg(seq=seq, time=seq))
@@ -309,7 +307,7 @@ def test_rule_62_a_reply_about_earlier_rounds_does_not_end_a_probe() -> None:
     assert not progress.probing
 
 
-def test_rule_63_heartbeats_overtake_rounds_in_flight() -> None:
+def test_rule_63_heartbeats_overtake_rounds_in_flight():
     group = Group(3)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: isinstance(message, Ballot) and bool(message.rounds)
@@ -323,7 +321,7 @@ def test_rule_63_heartbeats_overtake_rounds_in_flight() -> None:
     assert [(ballot.prev_index, ballot.rounds) for _, ballot in out.bulk if isinstance(ballot, Ballot)] == [(2, ())] * 2
 
 
-def test_rule_62_a_peer_with_a_busy_link_gets_only_heartbeats() -> None:
+def test_rule_62_a_peer_with_a_busy_link_gets_only_heartbeats():
     group = Group(3)
     leader = group.elect(0)
     leader.feed(LinkBusy(1, True))
@@ -337,7 +335,7 @@ def test_rule_62_a_peer_with_a_busy_link_gets_only_heartbeats() -> None:
     assert sent_to(group, 1) == [2]
 
 
-def test_a_reply_proves_that_a_link_reported_as_down_works() -> None:
+def test_a_reply_proves_that_a_link_reported_as_down_works():
     group = Group(3)
     leader = group.elect(0)
     leader.feed(LinkChanged(1, False))
@@ -346,7 +344,7 @@ def test_a_reply_proves_that_a_link_reported_as_down_works() -> None:
     assert group.peers[1].state.log.last == leader.state.log.last
 
 
-def test_rule_69_messages_are_forwarded_once_and_only_while_the_link_has_capacity() -> None:
+def test_rule_69_messages_are_forwarded_once_and_only_while_the_link_has_capacity():
     group = Group(3)
     group.elect(0)
     group.peers[1].feed(LinkBusy(0, True))
@@ -360,7 +358,7 @@ def test_rule_69_messages_are_forwarded_once_and_only_while_the_link_has_capacit
     assert sent == list(range(1, 41))
 
 
-def test_rule_69_no_round_is_proposed_while_the_links_to_a_majority_are_busy() -> None:
+def test_rule_69_no_round_is_proposed_while_the_links_to_a_majority_are_busy():
     group = Group(3)
     leader = group.elect(0)
     leader.feed(LinkBusy(1, True), LinkBusy(2, True))
@@ -373,13 +371,13 @@ def test_rule_69_no_round_is_proposed_while_the_links_to_a_majority_are_busy() -
     assert leader.state.log.round(2).count == 4, "what came meanwhile is one round"
 
 
-def test_a_lost_ballot_is_repeated_with_the_heartbeat() -> None:
+def test_a_lost_ballot_is_repeated_with_the_heartbeat():
     group = Group(3)
     group.elect(0)
     group.advance(100)
     lost: list[PeerMessage] = []
 
-    def drop(sender: int, receiver: int, message: PeerMessage) -> bool:
+    def drop(sender, receiver, message):
         if isinstance(message, Ballot) and message.rounds and len(lost) < 2:
             lost.append(message)
             return True
@@ -395,7 +393,7 @@ def test_a_lost_ballot_is_repeated_with_the_heartbeat() -> None:
 # --- when a round closes ---
 
 
-def test_a_round_closes_immediately_if_all_previous_participants_are_present() -> None:
+def test_a_round_closes_immediately_if_all_previous_participants_are_present():
     group = Group(3)
     group.elect(0)
     group.submit(1, msg("b", 1, 1, 1))
@@ -417,7 +415,7 @@ def test_a_round_closes_immediately_if_all_previous_participants_are_present() -
     assert leader.log.last.index == 4, "the window closes a round that nobody else joins"
 
 
-def test_the_writers_of_split_rounds_are_all_waited_for() -> None:
+def test_the_writers_of_split_rounds_are_all_waited_for():
     group = Group(3, writer_turns=0)
     group.elect(0)
     group.submit(1, msg("b", 1, 1, 1))
@@ -449,14 +447,14 @@ def test_the_next_round_waits_longer_only_while_that_of_a_crowd_is_under_way(ses
     assert group.now - began == waits * MILLI
 
 
-def test_a_round_closes_at_its_size_limit() -> None:
+def test_a_round_closes_at_its_size_limit():
     group = Group(3, round_messages=3)
     group.elect(0)
     group.submit(0, *(msg("a", seq, seq) for seq in range(1, 8)))
     assert [group.peers[0].state.log.round(index).count for index in (2, 3)] == [3, 3]
 
 
-def test_a_ballot_is_voted_on_and_decided() -> None:
+def test_a_ballot_is_voted_on_and_decided():
     group = Group(3)
     group.elect(0)
     group.said.clear()

@@ -1,7 +1,5 @@
 """Rules 34 to 38: exactly once by (session, seq), and what an answer to a client means."""
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.core.intake import Accepted, Refused
@@ -43,7 +41,7 @@ def seated(nodes: int = 3) -> Group:
 # --- the table is part of the log ---
 
 
-def test_rule_34_all_nodes_have_the_same_session_table_even_after_a_restart() -> None:
+def test_rule_34_all_nodes_have_the_same_session_table_even_after_a_restart():
     group = seated()
     for seq in range(1, 4):
         group.submit(1, msg("b", seq, seq, 1))
@@ -53,7 +51,7 @@ def test_rule_34_all_nodes_have_the_same_session_table_even_after_a_restart() ->
     assert table(group.restart(2)) == {"b": 3, "c": 3}
 
 
-def test_rule_34_truncated_rounds_are_removed_from_the_session_table() -> None:
+def test_rule_34_truncated_rounds_are_removed_from_the_session_table():
     first = noops(1)[0]
     ours = [first, *chain((1, [msg("a", 1)]), (1, [msg("a", 2, 2)]), after=log_of([first]).last)]
     theirs = [first, *chain((2, [msg("b", 1)]), after=log_of([first]).last)]
@@ -67,7 +65,7 @@ def test_rule_34_truncated_rounds_are_removed_from_the_session_table() -> None:
 # --- identity ---
 
 
-def test_rule_35_a_message_sent_through_two_nodes_is_written_once() -> None:
+def test_rule_35_a_message_sent_through_two_nodes_is_written_once():
     group = seated()
     group.submit(1, msg("m", 1, 5, 1), client="first")
     group.submit(2, msg("m", 1, 5, 2), client="second")
@@ -76,7 +74,7 @@ def test_rule_35_a_message_sent_through_two_nodes_is_written_once() -> None:
     assert acked(group.peers[1]) == acked(group.peers[2]) == [("m", 1)]
 
 
-def test_rule_35_two_messages_with_equal_text_and_time_are_both_written() -> None:
+def test_rule_35_two_messages_with_equal_text_and_time_are_both_written():
     group = seated()
     group.submit(1, msg("m", 1, 5, 1, "hello"), msg("m", 2, 5, 1, "hello"))
     group.submit(2, msg("n", 1, 5, 2, "hello"))
@@ -84,7 +82,7 @@ def test_rule_35_two_messages_with_equal_text_and_time_are_both_written() -> Non
     assert sorted(placed(group)) == [("m", 1), ("m", 2), ("n", 1)]
 
 
-def test_rule_35_a_duplicate_is_acknowledged_but_not_decided_again() -> None:
+def test_rule_35_a_duplicate_is_acknowledged_but_not_decided_again():
     group = seated()
     group.submit(1, msg("m", 1, 5, 1))
     group.advance(1200)
@@ -96,7 +94,7 @@ def test_rule_35_a_duplicate_is_acknowledged_but_not_decided_again() -> None:
 
 
 @pytest.mark.parametrize("when", ["in the file", "decided", "under way"])
-def test_rule_58_a_different_message_with_a_used_number_is_rejected(when: str) -> None:
+def test_rule_58_a_different_message_with_a_used_number_is_rejected(when):
     group = seated()
     if when == "decided":
         group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
@@ -112,7 +110,7 @@ def test_rule_58_a_different_message_with_a_used_number_is_rejected(when: str) -
     assert (placed(group), b"other words" in group.file) == ([("m", 1)], False)
 
 
-def test_rule_35_an_early_duplicate_is_written_once_and_answered_on_both_connections() -> None:
+def test_rule_35_an_early_duplicate_is_written_once_and_answered_on_both_connections():
     group = seated()
     group.submit(1, msg("m", 1, 5, 1), client="old")
     group.submit(1, msg("m", 1, 5, 1), client="new")
@@ -121,7 +119,7 @@ def test_rule_35_an_early_duplicate_is_written_once_and_answered_on_both_connect
     assert [row[:3] for row in group.peers[1].acks] == [("old", "m", 1), ("new", "m", 1)]
 
 
-def test_rule_35_a_duplicate_of_a_decided_message_waits_until_it_is_written() -> None:
+def test_rule_35_a_duplicate_of_a_decided_message_waits_until_it_is_written():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, msg("m", 1, 5, 1))
@@ -136,7 +134,7 @@ def test_rule_35_a_duplicate_of_a_decided_message_waits_until_it_is_written() ->
     assert placed(group) == [("m", 1)]
 
 
-def test_a_session_continues_its_numbers_at_another_node() -> None:
+def test_a_session_continues_its_numbers_at_another_node():
     group = seated()
     for seq in range(1, 7):
         group.submit(seq % 3, msg("m", seq, seq, seq % 3))
@@ -145,7 +143,7 @@ def test_a_session_continues_its_numbers_at_another_node() -> None:
     assert [acked(peer) for peer in group.peers] == [[("m", 3), ("m", 6)], [("m", 1), ("m", 4)], [("m", 2), ("m", 5)]]
 
 
-def test_messages_wait_for_a_leader_and_are_forwarded_again_after_each_change() -> None:
+def test_messages_wait_for_a_leader_and_are_forwarded_again_after_each_change():
     group = Group(3)
     group.submit(2, msg("c", 1, 1, 2))
     group.elect(0)
@@ -161,7 +159,7 @@ def test_messages_wait_for_a_leader_and_are_forwarded_again_after_each_change() 
     assert acked(group.peers[2]) == [("c", 1), ("c", 2)]
 
 
-def test_waiting_messages_are_forwarded_to_a_new_leader_immediately() -> None:
+def test_waiting_messages_are_forwarded_to_a_new_leader_immediately():
     peer = solo(2)
     message = msg("c", 1, 1, 2)
     step(peer, (0, heartbeat(log_of([]), 1)))
@@ -172,7 +170,7 @@ def test_waiting_messages_are_forwarded_to_a_new_leader_immediately() -> None:
     assert out.bulk == [(1, Forward(2, (message,)))]
 
 
-def test_a_lost_forward_is_repeated() -> None:
+def test_a_lost_forward_is_repeated():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Forward)
     group.submit(2, msg("c", 1, 1, 2))
@@ -185,7 +183,7 @@ def test_a_lost_forward_is_repeated() -> None:
 # --- gaps ---
 
 
-def test_rule_36_a_gap_is_rejected_with_the_expected_number() -> None:
+def test_rule_36_a_gap_is_rejected_with_the_expected_number():
     group = seated()
     group.submit(1, msg("m", 1, 1, 1), msg("m", 3, 3, 1))
     group.submit(2, msg("n", 5, 5, 2))
@@ -195,7 +193,7 @@ def test_rule_36_a_gap_is_rejected_with_the_expected_number() -> None:
     assert placed(group) == [("m", 1)]
 
 
-def test_rule_36_a_message_that_overtakes_an_earlier_one_waits_for_it() -> None:
+def test_rule_36_a_message_that_overtakes_an_earlier_one_waits_for_it():
     group = seated()
     group.peers[0].feed()
     group.send(1, [(0, Forward(1, (msg("m", 2, 2, 1),)))])
@@ -207,7 +205,7 @@ def test_rule_36_a_message_that_overtakes_an_earlier_one_waits_for_it() -> None:
 
 
 @pytest.mark.parametrize("seq", [1, 3])
-def test_rule_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq: int) -> None:
+def test_rule_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq):
     rounds = chain((1, [msg("m", 1)]))
     bad = build_round(log_of(rounds).last, 1, Policy.TURNS, [msg("m", seq, 9)])
     peer = solo(term=1, journal=rounds)
@@ -219,7 +217,7 @@ def test_rule_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq: int) -> Non
 # --- what an answer means ---
 
 
-def test_rule_37_no_ack_before_the_decision() -> None:
+def test_rule_37_no_ack_before_the_decision():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     group.submit(0, msg())
@@ -230,7 +228,7 @@ def test_rule_37_no_ack_before_the_decision() -> None:
     assert acked(group.peers[0]) == [("a", 1)]
 
 
-def test_rule_37_no_ack_before_the_message_is_in_the_file() -> None:
+def test_rule_37_no_ack_before_the_message_is_in_the_file():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, msg("c", 1, 1, 2))
@@ -242,7 +240,7 @@ def test_rule_37_no_ack_before_the_message_is_in_the_file() -> None:
     assert b"client c " in group.file
 
 
-def test_rule_37_an_ack_has_the_round_and_the_offset() -> None:
+def test_rule_37_an_ack_has_the_round_and_the_offset():
     group = seated()
     group.submit(1, msg("b", 1, 7, 1), msg("b", 2, 9, 1))
     group.submit(2, msg("c", 1, 8, 2))
@@ -255,7 +253,7 @@ def test_rule_37_an_ack_has_the_round_and_the_offset() -> None:
             assert round_ == 2
 
 
-def test_rule_37_without_a_majority_the_answer_is_retry_and_the_message_may_still_be_decided() -> None:
+def test_rule_37_without_a_majority_the_answer_is_retry_and_the_message_may_still_be_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: True
     group.submit(0, msg("a", 1), msg("a", 2, 2))
@@ -270,7 +268,7 @@ def test_rule_37_without_a_majority_the_answer_is_retry_and_the_message_may_stil
     assert placed(group) == [("a", 1), ("a", 2)]
 
 
-def test_rule_37_a_follower_answers_once_the_leader_confirms_the_write() -> None:
+def test_rule_37_a_follower_answers_once_the_leader_confirms_the_write():
     peer = solo(2)
     rounds = chain((1, []), (1, [msg("c", 1, 1, 2)]))
     peer.core.step(0, [Submitted([msg("c", 1, 1, 2)], "x")])
@@ -281,7 +279,7 @@ def test_rule_37_a_follower_answers_once_the_leader_confirms_the_write() -> None
     assert out.answers == [Accepted("x", "c", [(1, 2, 0)])]
 
 
-def test_rule_37_a_write_report_does_not_acknowledge_undecided_rounds() -> None:
+def test_rule_37_a_write_report_does_not_acknowledge_undecided_rounds():
     """The leader's `written` may be ahead of what this ballot confirmed: another round may stand here."""
     ours = chain((1, []), (1, [msg("c", 1, 1, 2)]))
     peer = solo(2, term=1, journal=ours)
@@ -290,7 +288,7 @@ def test_rule_37_a_write_report_does_not_acknowledge_undecided_rounds() -> None:
     assert out.answers == []
 
 
-def test_rule_38_an_impossible_ballot_is_rejected_without_harm() -> None:
+def test_rule_38_an_impossible_ballot_is_rejected_without_harm():
     peer = solo()
     bad = build_round(log_of([]).last, 1, Policy.TURNS, [msg("a", 1, 9), msg("b", 1, 3)])
     out = step(peer, (1, heartbeat(log_of([]), 1, bad)))
@@ -299,7 +297,7 @@ def test_rule_38_an_impossible_ballot_is_rejected_without_harm() -> None:
     assert [vote for _, vote in out.replies] == [Vote(1, 2, 1, No.YES)]
 
 
-def test_rule_17_a_full_queue_applies_backpressure_and_reopens() -> None:
+def test_rule_17_a_full_queue_applies_backpressure_and_reopens():
     group = Group(3, queue_messages=3)
     group.submit(1, *(msg("b", seq, seq, 1) for seq in range(1, 4)))
     assert not group.peers[1].state.intake.has_room()
@@ -308,7 +306,7 @@ def test_rule_17_a_full_queue_applies_backpressure_and_reopens() -> None:
     assert group.peers[1].state.intake.has_room()
 
 
-def test_rule_65_what_waits_on_all_nodes_fits_into_the_leader() -> None:
+def test_rule_65_what_waits_on_all_nodes_fits_into_the_leader():
     """Each node's queue is a part of what the leader may gather: with whole queues of its own, seven nodes would end it."""
     group = Group(7)
     text = "x" * 16_000
@@ -328,7 +326,7 @@ def test_rule_65_what_waits_on_all_nodes_fits_into_the_leader() -> None:
     assert sum(len(peer.acks) for peer in group.peers) == sent
 
 
-def test_a_large_forward_is_split() -> None:
+def test_a_large_forward_is_split():
     group = seated()
     group.said.clear()
     group.submit(1, *(msg("b", seq, seq, 1, "x" * 16_000) for seq in range(1, 101)))
@@ -340,7 +338,7 @@ def test_a_large_forward_is_split() -> None:
     assert [said for said in group.said if isinstance(said[2], Ballot)]
 
 
-def test_a_duplicate_restarts_the_timeout_of_its_message() -> None:
+def test_a_duplicate_restarts_the_timeout_of_its_message():
     group = Group(3)
     group.submit(1, msg("b", 1, 1, 1), client="x")
     group.drop = lambda sender, receiver, message: True

@@ -1,7 +1,5 @@
 """Turns and the shared file: rules 39 and 41 to 44, and how the permission to write passes between nodes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
@@ -49,7 +47,7 @@ def follower(*rounds: Round, me: int = 1, decided: int = 0) -> Peer:
 # --- the chain ---
 
 
-def test_the_permission_passes_between_writers_and_returns_to_the_leader() -> None:
+def test_the_permission_passes_between_writers_and_returns_to_the_leader():
     group = seated()
     three(group)
     group.advance(20)
@@ -64,7 +62,7 @@ def test_the_permission_passes_between_writers_and_returns_to_the_leader() -> No
     assert group.file.count(b"Mensagem") == 3
 
 
-def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round() -> None:
+def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round():
     group = seated()
     group.submit(2, msg("c", 1, 5, 2))
     group.submit(1, msg("b", 1, 7, 1), msg("b", 2, 6, 1))
@@ -80,7 +78,7 @@ def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round() -> 
     assert group.file == truth(group)
 
 
-def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes() -> None:
+def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes():
     group = seated(policy=Policy.WINNER)
     three(group)
     group.advance(20)
@@ -93,7 +91,7 @@ def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes() -> None:
     assert [len(peer.acks) for peer in group.peers] == [1, 1, 1]
 
 
-def test_writers_that_would_alternate_get_a_round_each_on_one_ballot() -> None:
+def test_writers_that_would_alternate_get_a_round_each_on_one_ballot():
     group = seated(writer_turns=1)
     group.submit(1, *(msg(f"b{time}", 1, time, 1) for time in (1, 3, 5)))
     group.submit(2, *(msg(f"c{time}", 1, time, 2) for time in (2, 4, 6)))
@@ -110,14 +108,14 @@ def test_writers_that_would_alternate_get_a_round_each_on_one_ballot() -> None:
     assert [len(peer.acks) for peer in group.peers] == [0, 3, 3]
 
 
-def test_consecutive_turns_of_a_node_are_one_write() -> None:
+def test_consecutive_turns_of_a_node_are_one_write():
     group = seated()
     group.submit(1, msg("b", 1, 1, 1), msg("x", 1, 2, 1), msg("b", 2, 3, 1))
     group.advance(20)
     assert turns(group).splitlines() == ["0>1 grant r2 turn 0", "1>0 written r2 turn 0 last"]
 
 
-def test_clients_of_a_writer_are_answered_when_its_turn_is_written() -> None:
+def test_clients_of_a_writer_are_answered_when_its_turn_is_written():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and sender == 2
     three(group)
@@ -125,7 +123,7 @@ def test_clients_of_a_writer_are_answered_when_its_turn_is_written() -> None:
     assert [len(peer.acks) for peer in group.peers] == [0, 0, 1]
 
 
-def test_rule_37_a_turn_acknowledges_only_its_own_messages() -> None:
+def test_rule_37_a_turn_acknowledges_only_its_own_messages():
     rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2), msg("b", 2, 3, 1)]))
     peer = solo(1, term=1, journal=rounds)
     peer.core.step(0, [Submitted([msg("b", 1, 1, 1), msg("b", 2, 3, 1)], "x")])
@@ -141,7 +139,7 @@ def test_rule_37_a_turn_acknowledges_only_its_own_messages() -> None:
 # --- a grant that does not fit ---
 
 
-def test_a_grant_that_arrives_before_its_round_waits_for_it() -> None:
+def test_a_grant_that_arrives_before_its_round_waits_for_it():
     rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
     peer = follower(rounds[0])
     out = step(peer, (0, grant(rounds[1])))
@@ -151,7 +149,7 @@ def test_a_grant_that_arrives_before_its_round_waits_for_it() -> None:
     assert peer.state.writer.early_grant is None
 
 
-def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped() -> None:
+def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped():
     rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
     peer = follower(rounds[0])
     step(peer, (0, grant(rounds[1])))
@@ -160,7 +158,7 @@ def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped() -> None:
     assert peer.state.writer.early_grant is None
 
 
-def test_rule_42_a_grant_of_an_older_term_is_ignored() -> None:
+def test_rule_42_a_grant_of_an_older_term_is_ignored():
     rounds = chain((1, [msg("b", 1, 1, 1)]))
     peer = follower(*rounds)
     step(peer, (2, heartbeat(log_of(rounds), 2)))
@@ -168,7 +166,7 @@ def test_rule_42_a_grant_of_an_older_term_is_ignored() -> None:
     assert len(step(peer, (2, grant(rounds[0], term=2))).writes) == 1
 
 
-def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on() -> None:
+def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on():
     rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2)]))
     peer = follower(*rounds)
     order = step(peer, (0, grant(rounds[0]))).writes[0]
@@ -177,14 +175,14 @@ def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on(
     assert (out.replies, out.answers) == ([], [])
 
 
-def test_rule_39_a_grant_for_a_different_version_of_the_round_is_ignored() -> None:
+def test_rule_39_a_grant_for_a_different_version_of_the_round_is_ignored():
     ours, theirs = chain((1, [msg("b", 1, 1, 1)])), chain((1, [msg("b", 1, 1, 1, "theirs")]))
     out = step(follower(*ours), (0, grant(theirs[0])))
     assert out.writes == []
     assert out.replies == [(0, TurnRefused(1, 1, 0, 0, False))]
 
 
-def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_decided() -> None:
+def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     three(group)
@@ -193,7 +191,7 @@ def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_de
     assert (turns(group), bytes(group.file)) == ("", b"")
 
 
-def test_rule_39_a_turn_is_written_at_its_agreed_offset() -> None:
+def test_rule_39_a_turn_is_written_at_its_agreed_offset():
     rounds = chain((1, [msg("a", 1)]), (1, [msg("a", 2, 2, 0), msg("b", 1, 3, 1), msg("c", 1, 4, 2)]))
     peer = follower(*rounds, decided=1)
     write = step(peer, (0, grant(rounds[1], turn=1))).writes[0]
@@ -201,7 +199,7 @@ def test_rule_39_a_turn_is_written_at_its_agreed_offset() -> None:
     assert write.data == msg("b", 1, 3, 1).block
 
 
-def test_a_repeated_grant_is_ignored_but_a_new_attempt_is_not() -> None:
+def test_a_repeated_grant_is_ignored_but_a_new_attempt_is_not():
     rounds = chain((1, [msg("b", 1, 1, 1)]))
     peer = follower(*rounds)
     assert len(step(peer, (0, grant(rounds[0]))).writes) == 1
@@ -209,7 +207,7 @@ def test_a_repeated_grant_is_ignored_but_a_new_attempt_is_not() -> None:
     assert len(step(peer, (0, grant(rounds[0], attempt=1))).writes) == 1
 
 
-def test_a_grant_proves_that_its_round_and_all_earlier_ones_are_decided() -> None:
+def test_a_grant_proves_that_its_round_and_all_earlier_ones_are_decided():
     rounds = chain((1, [msg("a", 1)]), (1, [msg("b", 1, 1, 1)]))
     peer = follower(*rounds)
     assert peer.state.log.decided == 0
@@ -218,7 +216,7 @@ def test_a_grant_proves_that_its_round_and_all_earlier_ones_are_decided() -> Non
 
 
 @pytest.mark.parametrize("turn", [1, 99])
-def test_a_nonexistent_turn_is_ignored(turn: int) -> None:
+def test_a_nonexistent_turn_is_ignored(turn):
     rounds = chain((1, [msg("b", 1, 1, 1)]))
     out = step(follower(*rounds), (0, grant(rounds[0], turn=turn)))
     assert (out.writes, out.replies) == ([], [])
@@ -227,7 +225,7 @@ def test_a_nonexistent_turn_is_ignored(turn: int) -> None:
 # --- a turn that stalls ---
 
 
-def test_rule_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout() -> None:
+def test_rule_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout():
     group = seated()
     group.submit(1, msg("b", 1, 5, 1))
     group.submit(2, msg("c", 1, 7, 2))
@@ -245,10 +243,10 @@ def test_rule_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout() -
     assert [len(peer.acks) for peer in group.peers] == [0, 1, 1]
 
 
-def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stalls_again() -> None:
+def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stalls_again():
     group = seated()
 
-    def drop(sender: int, receiver: int, message: PeerMessage) -> bool:
+    def drop(sender, receiver, message):
         return isinstance(message, Grant) and receiver == 1
 
     group.drop = drop
@@ -268,7 +266,7 @@ def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stall
     assert group.file == truth(group)
 
 
-def test_a_node_known_to_be_down_costs_no_timeout() -> None:
+def test_a_node_known_to_be_down_costs_no_timeout():
     group = seated()
     group.submit(1, msg("b", 1, 1, 1))
     group.submit(2, msg("c", 1, 2, 2))
@@ -280,7 +278,7 @@ def test_a_node_known_to_be_down_costs_no_timeout() -> None:
     assert group.file.count(b"Mensagem") == 2
 
 
-def test_the_leader_writes_the_turns_of_absent_nodes() -> None:
+def test_the_leader_writes_the_turns_of_absent_nodes():
     rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2), msg("b", 2, 3, 1)]))
     peer = follower(*rounds)
     write = step(peer, (0, grant(rounds[0], absent=frozenset({2})))).writes[0]
@@ -288,7 +286,7 @@ def test_the_leader_writes_the_turns_of_absent_nodes() -> None:
     assert out.replies[-1] == (0, grant(rounds[0], turn=1, absent=frozenset({2})))
 
 
-def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes() -> None:
+def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes():
     """Promise 6: both write; the file is the same."""
     group = seated()
     three(group)
@@ -301,7 +299,7 @@ def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes() -> None:
     assert group.file == before
 
 
-def test_a_late_report_of_an_older_attempt_is_ignored() -> None:
+def test_a_late_report_of_an_older_attempt_is_ignored():
     group = seated()
     three(group)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver == 1
@@ -316,7 +314,7 @@ def test_a_late_report_of_an_older_attempt_is_ignored() -> None:
     assert (out.writes, leader.leading.chain) == ([], replace(chain_, attempt=1))
 
 
-def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round() -> None:
+def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round():
     group = seated()
     three(group)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
@@ -332,7 +330,7 @@ def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round() -> No
 # --- reports ---
 
 
-def test_a_report_about_a_different_version_of_the_round_is_ignored() -> None:
+def test_a_report_about_a_different_version_of_the_round_is_ignored():
     ours, theirs = chain((1, [msg("b", 1, 1, 1)])), chain((1, [msg("b", 1, 1, 1, "theirs")]))
     peer = follower(*ours)
     step(peer, (0, Written(1, 1, theirs[0].digest, 0, 0, last=True)))
@@ -341,11 +339,11 @@ def test_a_report_about_a_different_version_of_the_round_is_ignored() -> None:
     assert (peer.state.log.decided, peer.state.upto.written) == (1, 1)
 
 
-def test_progress_reports_keep_a_long_round_from_timing_out() -> None:
+def test_progress_reports_keep_a_long_round_from_timing_out():
     group = seated(writer_turns=20)
     held: list[tuple[int, int, PeerMessage]] = []
 
-    def hold(sender: int, receiver: int, message: PeerMessage) -> bool:
+    def hold(sender, receiver, message):
         if isinstance(message, Grant):
             held.append((sender, receiver, message))
         return isinstance(message, Grant)

@@ -1,7 +1,5 @@
 """Each checker accepts a correct run and detects a violation of its promise."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
@@ -21,7 +19,7 @@ from tests.simulation.world import World
 
 
 @pytest.fixture
-def world() -> World:
+def world():
     """Three nodes and two clients, all answered; no checker has complained."""
     world = World(Plan.calm(5, clients=2, messages=4))
     world.run()
@@ -42,13 +40,13 @@ def node_in(term: int, **more: Any) -> SimpleNamespace:
     return SimpleNamespace(id=1, starts=9, state=state, journal=SimpleNamespace(state=state), rot=0, durable={})
 
 
-def test_promise_2_detects_a_message_decided_twice(world: World) -> None:
+def test_promise_2_detects_a_message_decided_twice(world):
     with pytest.raises(Violation, match=r"Truth: c.:4 follows c.:4"):
         world.tell.on_decided(node_in(1), other_round(world, lambda message: message))
 
 
-def test_promise_3_detects_a_text_that_nobody_sent(world: World) -> None:
-    def forged(message: Message) -> Message:
+def test_promise_3_detects_a_text_that_nobody_sent(world):
+    def forged(message):
         world.truth.last[message.session] = message.seq - 1
         return message._replace(block=message.block.replace(b"message: ", b"message: x"))
 
@@ -56,19 +54,19 @@ def test_promise_3_detects_a_text_that_nobody_sent(world: World) -> None:
         world.tell.on_decided(node_in(1), other_round(world, forged))
 
 
-def test_promise_4_detects_a_decided_round_that_changes(world: World) -> None:
+def test_promise_4_detects_a_decided_round_that_changes(world):
     known = world.truth.rounds[1]
     with pytest.raises(Violation, match="Truth: round 2 was decided as"):
         world.tell.on_decided(node_in(1), replace(known, digest=b"another digest!!"))
 
 
-def test_rule_23_detects_a_node_that_starts_with_more_than_was_decided(world: World) -> None:
+def test_rule_23_detects_a_node_that_starts_with_more_than_was_decided(world):
     log = SimpleNamespace(decided=len(world.truth.rounds) + 1)
     with pytest.raises(Violation, match="starts with"):
         world.tell.on_boot(node_in(99, log=log), {})
 
 
-def test_rule_2_detects_two_leaders_and_two_votes(world: World) -> None:
+def test_rule_2_detects_two_leaders_and_two_votes(world):
     term = world.nodes[0].state.term
     with pytest.raises(Violation, match="OneLeaderATerm"):
         world.tell.on_trace(node_in(term), {"event": "leader", "term": term})
@@ -79,7 +77,7 @@ def test_rule_2_detects_two_leaders_and_two_votes(world: World) -> None:
         world.tell.on_send(node_in(50), 0, VoteReply(50, 50, False, True))
 
 
-def test_rules_1_and_5_detect_terms_that_decrease_or_are_not_saved(world: World) -> None:
+def test_rules_1_and_5_detect_terms_that_decrease_or_are_not_saved(world):
     world.tell.on_send(node_in(50), 2, VoteRequest(50, 1, 1, False))
     with pytest.raises(Violation, match="fell from 50 to 49"):
         world.tell.on_send(node_in(50), 2, VoteRequest(49, 1, 1, False))
@@ -90,19 +88,19 @@ def test_rules_1_and_5_detect_terms_that_decrease_or_are_not_saved(world: World)
         world.tell.on_boot(node_in(49, log=log), {})
 
 
-def test_rule_16_detects_two_rounds_with_the_same_index_and_term(world: World) -> None:
+def test_rule_16_detects_two_rounds_with_the_same_index_and_term(world):
     known = world.truth.rounds[0]
     with pytest.raises(Violation, match="LogMatching"):
         world.tell.on_durable(node_in(1), [replace(known, digest=b"another digest!!")])
 
 
-def test_detects_a_leader_without_a_decided_round(world: World) -> None:
+def test_detects_a_leader_without_a_decided_round(world):
     log = SimpleNamespace(last=SimpleNamespace(index=1))
     with pytest.raises(Violation, match="LeaderCompleteness"):
         world.tell.on_trace(node_in(99, log=log), {"event": "leader", "term": 99})
 
 
-def test_rule_18_detects_a_decided_round_that_only_one_node_has(world: World) -> None:
+def test_rule_18_detects_a_decided_round_that_only_one_node_has(world):
     last = world.truth.rounds[-1]
     round_ = encode_round(last.index + 1, last.term, last.digest, last.policy, last.end, [])
     world.nodes[0].durable[round_.index] = round_.digest
@@ -110,7 +108,7 @@ def test_rule_18_detects_a_decided_round_that_only_one_node_has(world: World) ->
         world.tell.on_decided(node_in(last.term), round_)
 
 
-def test_rule_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(world: World) -> None:
+def test_rule_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(world):
     checker, last = MajorityHolds(), world.truth.rounds[-1]
     leader: Any = node_in(last.term)
     round_ = encode_round(last.index + 1, last.term, last.digest, last.policy, last.end, [])
@@ -127,7 +125,7 @@ def test_rule_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(
     checker.on_decided(world, leader, round_)
 
 
-def test_rules_20_and_21_detect_a_lost_durable_round(world: World) -> None:
+def test_rules_20_and_21_detect_a_lost_durable_round(world):
     node = world.nodes[0]
     before = {**node.durable, len(node.durable) + 1: b"x" * 16}
     with pytest.raises(Violation, match=r"DurableStays.*starts without it"):
@@ -141,7 +139,7 @@ def test_rules_20_and_21_detect_a_lost_durable_round(world: World) -> None:
         world.tell.on_send(node, 1, VoteRequest(node.state.term, 1, 1, True))
 
 
-def test_rules_39_and_41_detect_wrong_bytes_and_holes(world: World) -> None:
+def test_rules_39_and_41_detect_wrong_bytes_and_holes(world):
     with pytest.raises(Violation, match="FileFollowsLog: node 0 wrote at 3 what is not decided there"):
         world.tell.on_write(world.nodes[0], 3, b"anything")
     end = world.file_size()
@@ -151,19 +149,19 @@ def test_rules_39_and_41_detect_wrong_bytes_and_holes(world: World) -> None:
 
 
 @pytest.mark.parametrize("call", ["truncate", "allocate"])
-def test_rule_40_detects_a_call_that_may_resize_the_file(world: World, call: str) -> None:
+def test_rule_40_detects_a_call_that_may_resize_the_file(world, call):
     storage = world.nodes[0].storage
     handle = storage.open(OUTPUT)
     with pytest.raises(Violation, match="OnlyWrites"):
         getattr(storage, call)(handle, 4)
 
 
-def test_rule_40_detects_a_rename_over_the_file(world: World) -> None:
+def test_rule_40_detects_a_rename_over_the_file(world):
     with pytest.raises(Violation, match="OnlyWrites"):
         world.nodes[0].storage.rename("/shared/other", OUTPUT)
 
 
-def test_promise_7_detects_readers_that_see_wrong_content(world: World) -> None:
+def test_promise_7_detects_readers_that_see_wrong_content(world):
     whole = world.content()
     world.tell.on_read(whole, 0)
     with pytest.raises(Violation, match=r"AlwaysAPrefix.*after it had seen"):
@@ -180,8 +178,8 @@ def test_promise_7_detects_readers_that_see_wrong_content(world: World) -> None:
     world.tell.on_read(whole, 0)
 
 
-def test_promise_6_detects_turns_out_of_order_and_with_two_writers(world: World) -> None:
-    def turn(number: int, attempt: int = 0) -> WriteTurn:
+def test_promise_6_detects_turns_out_of_order_and_with_two_writers(world):
+    def turn(number, attempt=0):
         return WriteTurn(7, 90, number, number, attempt, 0, b"")
 
     first, second = world.nodes[0], world.nodes[1]
@@ -197,7 +195,7 @@ def test_promise_6_detects_turns_out_of_order_and_with_two_writers(world: World)
         world.tell.on_turn(first, turn(4, attempt=2))
 
 
-def test_rule_44_detects_a_wrong_written_or_synced_point(world: World) -> None:
+def test_rule_44_detects_a_wrong_written_or_synced_point(world):
     node, rounds = world.nodes[0], len(world.truth.rounds)
     with pytest.raises(Violation, match="WrittenIsTrue"):
         world.tell.on_written(node, rounds + 1, 0)
@@ -212,7 +210,7 @@ def test_rule_44_detects_a_wrong_written_or_synced_point(world: World) -> None:
         world.tell.on_written(node, rounds, 0)
 
 
-def test_rule_37_detects_false_acknowledgements(world: World) -> None:
+def test_rule_37_detects_false_acknowledgements(world):
     client = world.clients[0]
     line, placed = client.line, world.truth.placed[client.session, 2]
     line.answered.clear()
@@ -234,7 +232,7 @@ def test_rule_37_detects_false_acknowledgements(world: World) -> None:
 
 
 @pytest.mark.parametrize("what", ["lost", "doubled", "invented"])
-def test_promises_1_to_3_are_checked_on_the_file_alone(world: World, what: str) -> None:
+def test_promises_1_to_3_are_checked_on_the_file_alone(world, what):
     (session, seq), (time, text) = next(iter(world.texts.items()))
     placed = world.truth.placed[session, seq]
     if what == "lost":
@@ -246,14 +244,14 @@ def test_promises_1_to_3_are_checked_on_the_file_alone(world: World, what: str) 
         world.tell.at_end()
 
 
-def test_promise_5_detects_a_wrong_real_time_order(world: World) -> None:
+def test_promise_5_detects_a_wrong_real_time_order(world):
     first, second = sorted(world.truth.placed, key=lambda key: world.truth.placed[key].place)[:2]
     world.invoked[first] = world.acked[second] + SECOND
     with pytest.raises(Violation, match="RealTime"):
         world.tell.at_end()
 
 
-def test_promise_8_and_rule_34_are_checked_at_the_end(world: World) -> None:
+def test_promise_8_and_rule_34_are_checked_at_the_end(world):
     world.tell.at_end()
     node, client = world.nodes[2], world.clients[0]
     node.state.recovering = True

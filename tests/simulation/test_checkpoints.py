@@ -1,7 +1,5 @@
 """Checkpoints and compaction, rule by rule, on the real journal and a simulated disk."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The simulated disk preserves synced data, and may lose any other."""
 
-from __future__ import annotations
-
 import errno
 import random
 
@@ -18,13 +16,13 @@ def disk_with_file(seed: int, data: bytes) -> tuple[SimDisk, SimStorage, int]:
     return disk, storage, create_durably(storage, "/d", "f", data)
 
 
-def test_both_storages_implement_the_interface() -> None:
+def test_both_storages_implement_the_interface():
     storages: list[Storage] = [OsStorage(), SimDisk(random.Random(0)).mount()]
     for storage in storages:
         assert len(storage.nonce()) == 16
 
 
-def test_synced_bytes_survive_every_crash() -> None:
+def test_synced_bytes_survive_every_crash():
     for seed in range(30):
         disk, storage, handle = disk_with_file(seed, b"a" * 3000)
         storage.pwrite(handle, b"b" * 2000, 500)
@@ -33,7 +31,7 @@ def test_synced_bytes_survive_every_crash() -> None:
         assert disk.content("/d/f") == b"a" * 500 + b"b" * 2000 + b"a" * 500
 
 
-def test_unsynced_bytes_are_lost_in_any_subset_of_sectors() -> None:
+def test_unsynced_bytes_are_lost_in_any_subset_of_sectors():
     outcomes = set()
     for seed in range(200):
         disk, storage, handle = disk_with_file(seed, b"a" * 4 * SECTOR)
@@ -47,7 +45,7 @@ def test_unsynced_bytes_are_lost_in_any_subset_of_sectors() -> None:
     assert len(outcomes) == 8
 
 
-def test_unsynced_growth_may_vanish_or_leave_zeros() -> None:
+def test_unsynced_growth_may_vanish_or_leave_zeros():
     sizes, holes = set(), 0
     for seed in range(100):
         disk, storage, handle = disk_with_file(seed, b"")
@@ -60,7 +58,7 @@ def test_unsynced_growth_may_vanish_or_leave_zeros() -> None:
     assert holes
 
 
-def test_a_name_without_fsync_dir_may_vanish_and_a_rename_is_atomic() -> None:
+def test_a_name_without_fsync_dir_may_vanish_and_a_rename_is_atomic():
     seen = set()
     for seed in range(60):
         disk, storage, handle = disk_with_file(seed, b"old")
@@ -74,7 +72,7 @@ def test_a_name_without_fsync_dir_may_vanish_and_a_rename_is_atomic() -> None:
     assert seen == {b"old", b"new"}
 
 
-def test_a_kill_preserves_the_page_cache_and_releases_locks() -> None:
+def test_a_kill_preserves_the_page_cache_and_releases_locks():
     disk, storage, handle = disk_with_file(1, b"old")
     assert storage.lock(handle)
     other = disk.mount()
@@ -86,7 +84,7 @@ def test_a_kill_preserves_the_page_cache_and_releases_locks() -> None:
     assert other.pread(theirs, 3, 0) == b"new"
 
 
-def test_disk_faults_can_be_scheduled() -> None:
+def test_disk_faults_can_be_scheduled():
     disk, storage, handle = disk_with_file(1, b"")
     disk.fail("pwrite", errno.ENOSPC, after=2, path="/d/f")
     disk.fail("pwrite", 0, after=4)
@@ -97,7 +95,7 @@ def test_disk_faults_can_be_scheduled() -> None:
     assert storage.pwrite(handle, b"ijkl", 8) in (2, 4)
 
 
-def test_a_failed_fdatasync_marks_unsaved_pages_as_clean() -> None:
+def test_a_failed_fdatasync_marks_unsaved_pages_as_clean():
     disk, storage, handle = disk_with_file(1, b"old")
     storage.pwrite(handle, b"new", 0)
     disk.fail("fdatasync", errno.EIO)
@@ -109,8 +107,8 @@ def test_a_failed_fdatasync_marks_unsaved_pages_as_clean() -> None:
     assert disk.content("/d/f") == b"old"
 
 
-def test_a_seed_replays_a_crash() -> None:
-    def run(seed: int) -> bytes:
+def test_a_seed_replays_a_crash():
+    def run(seed):
         disk, storage, handle = disk_with_file(seed, b"a" * 8 * SECTOR)
         storage.pwrite(handle, b"b" * 8 * SECTOR, 0)
         disk.crash()

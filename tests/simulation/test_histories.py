@@ -1,7 +1,5 @@
 """What real clusters have died of happens again, and they live on."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.histories import HISTORIES, plan
@@ -10,7 +8,7 @@ from tests.simulation.shrink import explain
 
 
 @pytest.mark.parametrize("history", HISTORIES)
-def test_a_history(history: str) -> None:
+def test_a_history(history):
     for seed in range(5):
         result = run_plan(plan(seed, history))
         if result.broken:

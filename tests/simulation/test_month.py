@@ -3,8 +3,6 @@
 Heartbeats are 100 s apart, for those of a real month would take the simulator hours.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.core.members import objection

@@ -1,7 +1,5 @@
 """One seed is one run: the same trace on every Python version, with every hash seed, as recorded."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -52,27 +50,27 @@ def traces() -> dict[str, str]:
     return recorded.now()
 
 
-def test_the_traces_match_the_recorded_ones() -> None:
+def test_the_traces_match_the_recorded_ones():
     assert traces() == recorded.known(), (
         "the core behaves differently: run `python -m tests.simulation --record`, and explain why in the commit"
     )
 
 
 @pytest.mark.parametrize("hash_seed", ["0", "1", "random"])
-def test_the_hash_seed_changes_nothing(hash_seed: str) -> None:
+def test_the_hash_seed_changes_nothing(hash_seed):
     assert hashes(sys.executable, hash_seed) == traces()
 
 
 @pytest.mark.parametrize("python", sorted(pythons()))
-def test_other_python_versions_change_nothing(python: str) -> None:
+def test_other_python_versions_change_nothing(python):
     assert hashes(python, "0") == traces()
 
 
-def test_another_seed_is_another_run() -> None:
+def test_another_seed_is_another_run():
     assert len(set(traces().values())) == len(recorded.SEEDS)
 
 
-def test_a_plan_replays_from_its_json() -> None:
+def test_a_plan_replays_from_its_json():
     for seed in recorded.SEEDS[:3]:
         plan = Plan.draw(seed)
         again = Plan.from_json(plan.to_json())

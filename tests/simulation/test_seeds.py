@@ -1,7 +1,5 @@
 """The first seeds, split over two processes; every promise is kept in each of them. `make sim` runs thousands."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.node_disk import CALLS

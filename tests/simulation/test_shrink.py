@@ -1,7 +1,5 @@
 """A failing seed is explained: what broke, the command that replays it, a smaller plan that breaks the same, its trace."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any
@@ -35,7 +33,7 @@ def failing() -> Result:
     return next(result for result in results if result.broken)
 
 
-def test_a_failing_plan_is_shrunk_and_fails_for_the_same_reason() -> None:
+def test_a_failing_plan_is_shrunk_and_fails_for_the_same_reason():
     found = failing()
     small = shrink(found, 120.0, run_strictly)
     assert small.broken == found.broken == "NoDeaths"
@@ -45,7 +43,7 @@ def test_a_failing_plan_is_shrunk_and_fails_for_the_same_reason() -> None:
     assert run_strictly(small.plan).trace_hash == small.trace_hash, "it replays"
 
 
-def test_a_failure_has_an_explanation() -> None:
+def test_a_failure_has_an_explanation():
     found = failing()
     lines = explain(found, 0)
     assert lines[0].startswith(f"seed {found.plan.seed}: NoDeaths: node ")
@@ -56,9 +54,9 @@ def test_a_failure_has_an_explanation() -> None:
     assert any('"start"' in line for line in lines[4:])
 
 
-def test_a_permanently_stopped_node_breaks_a_promise() -> None:
+def test_a_permanently_stopped_node_breaks_a_promise():
     class Stops(Checker):
-        def on_trace(self, world: Any, node: Any, event: dict[str, Any]) -> None:
+        def on_trace(self, world, node, event):
             raise ZeroDivisionError("nothing that a node could live with")
 
     result = run_plan(Plan.calm(1), lambda plan: World(plan, extra=[Stops()]))
@@ -66,13 +64,13 @@ def test_a_permanently_stopped_node_breaks_a_promise() -> None:
     assert "a node stopped" in result.text
 
 
-def test_seeds_give_the_same_runs_in_one_and_two_processes() -> None:
+def test_seeds_give_the_same_runs_in_one_and_two_processes():
     here, there = run_many(0, 12, 1), run_many(0, 12, 2)
     assert here.totals == there.totals
     assert here.totals.seeds == 12
 
 
-def test_plans_cover_every_kind_of_fault_and_differ_by_seed() -> None:
+def test_plans_cover_every_kind_of_fault_and_differ_by_seed():
     plans = [Plan.draw(seed) for seed in range(300)]
     assert frozenset().union(*(plan.kinds for plan in plans)) == {*KINDS, MEMBERS, "dead"}
     assert any(not plan.kinds for plan in plans)
@@ -105,7 +103,7 @@ class Deaf:
 
 
 @pytest.mark.parametrize("stage", STAGES)
-def test_a_process_can_die_before_during_or_after_a_write(stage: str) -> None:
+def test_a_process_can_die_before_during_or_after_a_write(stage):
     shared, watcher = SimDisk(random.Random(1)), Deaf()
     shared.add_directory("/shared")
     storage = NodeDisk(0, SimDisk(random.Random(2)), shared, watcher, Doom("pwrite", 1, stage))

@@ -1,7 +1,5 @@
 """Rule 78: two leaders of different terms never change the same list of members, whatever each of them does to it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.runner import run_plan
@@ -10,7 +8,7 @@ from tests.simulation.two_leaders import HISTORIES, plan
 
 
 @pytest.mark.parametrize("history", HISTORIES)
-def test_rule_78_two_leaders_change_the_members(history: str) -> None:
+def test_rule_78_two_leaders_change_the_members(history):
     for seed in range(5):
         result = run_plan(plan(seed, history))
         if result.broken:

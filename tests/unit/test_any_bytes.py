@@ -1,7 +1,5 @@
 """Every decoder, fed with any bytes: a value, or an error of its own class (rules 38, 51). `make fuzz` goes deeper."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -31,14 +29,14 @@ WORDS = [
 @pytest.mark.parametrize("name", list(TARGETS))
 @given(data=st.binary(max_size=300) | st.lists(st.sampled_from(WORDS), max_size=16).map(b"".join))
 @settings(max_examples=60, deadline=None)
-def test_no_input_breaks_a_decoder(name: str, data: bytes) -> None:
+def test_no_input_breaks_a_decoder(name, data):
     TARGETS[name](data)
 
 
 @pytest.mark.parametrize("name", list(SEEDS))
 @given(edits=st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), max_size=6))
 @settings(max_examples=40, deadline=None)
-def test_no_corrupted_input_breaks_a_decoder(name: str, edits: list[tuple[int, int]]) -> None:
+def test_no_corrupted_input_breaks_a_decoder(name, edits):
     for seed in SEEDS[name]:
         data = bytearray(seed)
         for place, value in edits:

@@ -1,7 +1,5 @@
 """The load generator without its sockets: latencies, what a client says and hears, what counts."""
 
-from __future__ import annotations
-
 import json
 import random
 
@@ -17,7 +15,7 @@ def ack(seq: int) -> bytes:
     return ack_line("s", (seq, 1, 0)).encode()
 
 
-def test_small_values_are_exact_and_large_ones_within_two_percent() -> None:
+def test_small_values_are_exact_and_large_ones_within_two_percent():
     for value in [*range(200), 999, 12_345, 10**6, 10**9]:
         histogram = Histogram()
         histogram.add(value)
@@ -25,7 +23,7 @@ def test_small_values_are_exact_and_large_ones_within_two_percent() -> None:
         assert value <= upper <= value * 1.016
 
 
-def test_quantiles_are_those_of_the_sorted_values() -> None:
+def test_quantiles_are_those_of_the_sorted_values():
     chance = random.Random(4)
     values = sorted(chance.randrange(1, 100_000) for _ in range(1000))
     histogram = Histogram()
@@ -37,7 +35,7 @@ def test_quantiles_are_those_of_the_sorted_values() -> None:
     assert Histogram().quantile(0.5) is None
 
 
-def test_merged_histograms_count_as_one() -> None:
+def test_merged_histograms_count_as_one():
     one, other = Histogram(), Histogram()
     one.add(50, 3)
     other.add(5000, 7)
@@ -47,7 +45,7 @@ def test_merged_histograms_count_as_one() -> None:
     assert (one.quantile(0.3), one.quantile(0.31)) == (50, other.quantile(1.0))
 
 
-def test_one_message_is_a_line_and_more_are_a_batch() -> None:
+def test_one_message_is_a_line_and_more_are_a_batch():
     wire = VotesyncWire("s", 4)
     single = json.loads(wire.requests(1))
     assert (single["op"], single["session"], single["seq"], single["message"]) == ("append", "s", 1, "0001")
@@ -57,7 +55,7 @@ def test_one_message_is_a_line_and_more_are_a_batch() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 16, 16_384])
-def test_no_line_exceeds_the_limit_of_a_node(size: int) -> None:
+def test_no_line_exceeds_the_limit_of_a_node(size):
     wire = VotesyncWire("a-session", size)
     lines = wire.requests(2000).splitlines()
     assert max(map(len, lines)) <= 64 * 1024
@@ -65,7 +63,7 @@ def test_no_line_exceeds_the_limit_of_a_node(size: int) -> None:
     assert seqs == list(range(1, 2001))
 
 
-def test_acks_are_cumulative_and_may_be_split_anywhere() -> None:
+def test_acks_are_cumulative_and_may_be_split_anywhere():
     wire = VotesyncWire("s", 4)
     wire.requests(5)
     data = ack(2) + ack(5)
@@ -73,7 +71,7 @@ def test_acks_are_cumulative_and_may_be_split_anywhere() -> None:
     assert [news for news in counts if news] == [2, 3]
 
 
-def test_whole_lines_count_as_much_as_pieces_of_them() -> None:
+def test_whole_lines_count_as_much_as_pieces_of_them():
     wire = VotesyncWire("s", 4)
     wire.requests(5)
     assert [wire.feed(data)[0] for data in (ack(1), ack(1), ack(2) + ack(3), ack_line("s", (5, 2, 9), 4).encode())] == [
@@ -85,13 +83,13 @@ def test_whole_lines_count_as_much_as_pieces_of_them() -> None:
     assert wire.feed(ok_line({"session": "s", "last_seq": 8}).encode()) == (3, b"")
 
 
-def test_an_error_reply_is_an_error_with_its_code() -> None:
+def test_an_error_reply_is_an_error_with_its_code():
     wire = VotesyncWire("s", 4)
     with pytest.raises(WireError, match="no_quorum"):
         wire.feed(b'{"ok":false,"seq":1,"code":"no_quorum","error":"none","retry":true}\n')
 
 
-def test_after_a_reconnect_the_unacknowledged_messages_are_resent_with_their_numbers() -> None:
+def test_after_a_reconnect_the_unacknowledged_messages_are_resent_with_their_numbers():
     wire = VotesyncWire("s", 4)
     wire.requests(5)
     wire.feed(ack(2) + b'{"ok":true,"sess')
@@ -100,7 +98,7 @@ def test_after_a_reconnect_the_unacknowledged_messages_are_resent_with_their_num
     assert json.loads(wire.requests(2))["seq"] == 4
 
 
-def test_only_messages_acknowledged_in_time_count() -> None:
+def test_only_messages_acknowledged_in_time_count():
     tally = Tally(begin=1_000_000_000, end=3_000_000_000)
     tally.count(999_999_999, 0, 1)
     tally.count(1_000_000_000, 999_000_000, 2)

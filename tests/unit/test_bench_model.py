@@ -1,9 +1,6 @@
 """`bench`: its options, the growth of the shared file, the histogram and the result."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
@@ -29,12 +26,12 @@ def a_round(first: int, nodes: list[int]) -> bytes:
         ("--for", {"seconds": 0.1}),
     ],
 )
-def test_an_invalid_option_of_bench_is_named(option: str, values: dict[str, Any]) -> None:
+def test_an_invalid_option_of_bench_is_named(option, values):
     with pytest.raises(UsageError, match=option):
         LoadPlan(**values)
 
 
-def test_the_load_command_has_every_node_and_every_number() -> None:
+def test_the_load_command_has_every_node_and_every_number():
     words = LoadPlan(7, 32, 100, 1.5).words({0: "cluster_sync_1:5000", 1: "cluster_sync_2:5001"}, "bench-x")
     text = " ".join(words)
     assert "--node cluster_sync_1:5000 --node cluster_sync_2:5001" in text
@@ -42,7 +39,7 @@ def test_the_load_command_has_every_node_and_every_number() -> None:
 
 
 @pytest.mark.parametrize("piece", [1, 7, 63, 64, 65, 1000, 100_000])
-def test_chunk_boundaries_do_not_affect_the_counts(piece: int) -> None:
+def test_chunk_boundaries_do_not_affect_the_counts(piece):
     data = b"".join(a_round(index * 10, [0, 2, 2, 10]) for index in range(50)) + a_round(10_000, [0] * 20)
     meter = FileMeter([0, 1, 2, 10])
     for start in range(0, len(data), piece):
@@ -52,13 +49,13 @@ def test_chunk_boundaries_do_not_affect_the_counts(piece: int) -> None:
     assert sentence == f"0 s  102 rounds/s, 4.3 messages each  {2 * len(data) / 1e6:.2f} MB/s"
 
 
-def test_a_text_that_looks_like_a_block_is_not_counted_as_one() -> None:
+def test_a_text_that_looks_like_a_block_is_not_counted_as_one():
     meter = FileMeter([0])
     meter.feed(render_round([native_block(0, "s", 1, "Container 0  Mensagem: " + "#" * 60)]))
     assert meter.look(1.0)[0].rows[-1] == ("all", "1", "1")
 
 
-def test_rates_cover_the_time_since_the_last_update() -> None:
+def test_rates_cover_the_time_since_the_last_update():
     meter = FileMeter([0])
     meter.feed(a_round(0, [0] * 10))
     for seconds in (1.0, 2.0, 3.0):
@@ -66,12 +63,12 @@ def test_rates_cover_the_time_since_the_last_update() -> None:
     assert list(meter.rates) == [10.0, 0.0, 0.0]
 
 
-def test_the_histogram_has_round_limits_and_contains_every_value() -> None:
+def test_the_histogram_has_round_limits_and_contains_every_value():
     rows = coarse([(87, 3), (90, 1), (130, 5), (1999, 2)])
     assert rows == [(100, 4), (200, 5), (500, 0), (1000, 0), (2000, 2)]
 
 
-def test_a_wide_histogram_is_narrowed() -> None:
+def test_a_wide_histogram_is_narrowed():
     fine = [(10**power, 1) for power in range(8)]
     rows = coarse(fine)
     assert len(rows) <= ROWS
@@ -79,7 +76,7 @@ def test_a_wide_histogram_is_narrowed() -> None:
     assert rows[-1][0] >= 10**7
 
 
-def test_errors_are_reported_and_an_unknown_fate_is_a_failure() -> None:
+def test_errors_are_reported_and_an_unknown_fate_is_a_failure():
     result = bench_result("demo", 5, "turns", {**REPORT, "errors": {"closed": 2}, "unknown": 3})
     assert result.exit_code == 1
     assert "reconnect: closed 2" in text_of(result.page)
@@ -87,7 +84,7 @@ def test_errors_are_reported_and_an_unknown_fate_is_a_failure() -> None:
     assert bench_result("demo", 5, "turns", REPORT).exit_code == 0
 
 
-def test_a_load_without_acknowledgements_is_reported() -> None:
+def test_a_load_without_acknowledgements_is_reported():
     nothing = {
         **REPORT,
         "messages": 0,
@@ -100,16 +97,16 @@ def test_a_load_without_acknowledgements_is_reported() -> None:
     assert text_of(result.page).startswith("0 messages/s")
 
 
-def test_the_result_as_json() -> None:
+def test_the_result_as_json():
     (row,) = bench_result("demo", 5, "winner", REPORT).to_json()
     assert (row["verb"], row["writer"], row["rate"]) == ("bench", "winner", 1200.0)
 
 
-def test_the_last_line_of_the_load_generator_is_its_report() -> None:
+def test_the_last_line_of_the_load_generator_is_its_report():
     assert report_of(0, b"noise\n" + json.dumps(REPORT).encode() + b"\n", b"") == REPORT
 
 
 @pytest.mark.parametrize(("out", "err", "complaint"), [(b"", b"usage: what\n", "usage: what"), (b"{}", b"", "exit code 2")])
-def test_a_load_generator_without_a_report_fails_with_its_own_message(out: bytes, err: bytes, complaint: str) -> None:
+def test_a_load_generator_without_a_report_fails_with_its_own_message(out, err, complaint):
     with pytest.raises(CommandFailed, match=complaint):
         report_of(2, out, err)

@@ -1,7 +1,5 @@
 """The benchmarks' pure parts: medians, targets, tables, the page, and the gRPC that etcd is spoken to with."""
 
-from __future__ import annotations
-
 import re
 import struct
 from typing import Any
@@ -63,7 +61,7 @@ def of(title: str) -> Any:
     return next(target for target in TARGETS if target.title == title)
 
 
-def test_a_spread_has_its_median_and_ends() -> None:
+def test_a_spread_has_its_median_and_ends():
     assert spread([]) is None
     assert spread([3, 1, 2]) == Spread(2, 1, 3)
 
@@ -72,58 +70,58 @@ def test_a_spread_has_its_median_and_ends() -> None:
     ("value", "text"),
     [(0.1418, "0.142"), (5.12, "5.12"), (1240, "1,240"), (40_200, "40.2 k"), (1_080_000, "1.08 M"), (0, "0"), (None, "–")],
 )
-def test_numbers_are_shortened(value: float | None, text: str) -> None:
+def test_numbers_are_shortened(value, text):
     assert short(value) == text
 
 
-def test_a_spread_shows_its_ends_if_they_differ() -> None:
+def test_a_spread_shows_its_ends_if_they_differ():
     assert spread_text(Spread(2, 1, 3)) == "2.00 (1.00–3.00)"
     assert spread_text(Spread(2, 2, 2)) == "2.00"
 
 
-def test_a_markdown_table() -> None:
+def test_a_markdown_table():
     assert table(("a", "b"), [("x|y", "1")]) == "| a | b |\n| --- | ---: |\n| x\\|y | 1 |"
 
 
-def test_ratios_are_of_medians() -> None:
+def test_ratios_are_of_medians():
     medians = Medians(RESULT["repetitions"])
     assert of("closed ×5 / etcd lock").ratio(medians, "votesync-turns") == pytest.approx(60)
     assert of("closed ×5 / etcd lock, one client alone").ratio(medians, "votesync-turns") == pytest.approx(15)
 
 
-def test_the_best_of_the_others_counts() -> None:
+def test_the_best_of_the_others_counts():
     medians = Medians(RESULT["repetitions"])
     assert of("closed ×5 / PySyncObj's best").ratio(medians, "votesync-turns") == pytest.approx(1.5)
     assert of("256 × 5 / PySyncObj's best").ratio(medians, "votesync-turns") == pytest.approx(20)
 
 
-def test_the_latency_is_relative_to_the_minimum_for_a_vote() -> None:
+def test_the_latency_is_relative_to_the_minimum_for_a_vote():
     target = of("p50 closed ×5 / (fdatasync + two loopback round trips)")
     assert target.ratio(Medians(RESULT["repetitions"]), "votesync-turns") == pytest.approx(900 / 180)
     assert target.is_met("turns", 8.0)
     assert not target.is_met("winner", 4.1)
 
 
-def test_a_missing_measurement_has_no_ratio() -> None:
+def test_a_missing_measurement_has_no_ratio():
     medians = Medians(RESULT["repetitions"])
     assert of("closed ×5 / etcd puts").ratio(medians, "votesync-turns") is None
     assert of("closed ×5 / etcd lock").ratio(medians, "votesync-winner") is None
     assert of("256 × 5 / one process, group commit of 256").is_met("turns", 0.01) is None
 
 
-def test_the_page_shows_missing_systems_and_missed_targets() -> None:
+def test_the_page_shows_missing_systems_and_missed_targets():
     text = tables.compare(RESULT)
     assert "missing: there is no redis-server here" in text
     assert "**60.0** ✓" in text
     assert "not measured" in text
 
 
-def test_a_missed_target_is_marked() -> None:
+def test_a_missed_target_is_marked():
     facts = [{"what": "w", "unit": "s", "values": [2.0, 3.0, 4.0], "limit": 2.0, "at_least": False}]
     assert "3.00 (2.00–4.00) ✗" in tables.facts({"machine": RESULT["machine"], "facts": facts})
 
 
-def test_every_part_of_the_pages_has_its_place() -> None:
+def test_every_part_of_the_pages_has_its_place():
     pages = {title: (report.DOCS / title).read_text("utf-8") for title in report.PAGES}
     for title, page in pages.items():
         assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(report.PAGES[title])
@@ -135,14 +133,14 @@ def test_every_part_of_the_pages_has_its_place() -> None:
     assert report.placed(filled, "idle", "a \\1 table") == filled
 
 
-def test_a_page_without_markers_is_rejected() -> None:
+def test_a_page_without_markers_is_rejected():
     with pytest.raises(BenchmarkError, match="begin idle"):
         report.placed("nothing", "idle", "text")
 
 
-def test_a_benchmark_that_fails_does_not_stop_the_others(capsys: pytest.CaptureFixture[str]) -> None:
-    def broken(error: Exception) -> Run:
-        def run(_: object) -> dict[str, Any]:
+def test_a_benchmark_that_fails_does_not_stop_the_others(capsys):
+    def broken(error):
+        def run(_):
             raise error
 
         return run
@@ -162,7 +160,7 @@ def test_a_benchmark_that_fails_does_not_stop_the_others(capsys: pytest.CaptureF
 # --- gRPC ---
 
 
-def test_protobuf_survives_a_round_trip() -> None:
+def test_protobuf_survives_a_round_trip():
     data = grpc_wire.field_int(1, 300) + grpc_wire.field_bytes(2, b"key") + grpc_wire.field_int(3, 2**62)
     assert grpc_wire.fields(data) == {1: 300, 2: b"key", 3: 2**62}
     assert grpc_wire.varint(300) == b"\xac\x02"  # the example of protobuf's own documentation
@@ -175,7 +173,7 @@ def answered(stream: int, body: bytes = b"") -> bytes:
     )
 
 
-def test_each_call_has_its_own_stream_with_headers_and_data() -> None:
+def test_each_call_has_its_own_stream_with_headers_and_data():
     link = grpc_wire.Http2("127.0.0.1:1")
     first, second = link.call("/a/B", b"x"), link.call("/a/B", b"x")
     assert (first[3], first[5:9]) == (1, b"\0\0\0\1")
@@ -185,7 +183,7 @@ def test_each_call_has_its_own_stream_with_headers_and_data() -> None:
 
 
 @pytest.mark.parametrize("piece", [1, 5, 1000])
-def test_replies_may_be_split_anywhere(piece: int) -> None:
+def test_replies_may_be_split_anywhere(piece):
     link = grpc_wire.Http2("127.0.0.1:1")
     for _ in range(3):
         link.call("/a/B", b"x")
@@ -196,7 +194,7 @@ def test_replies_may_be_split_anywhere(piece: int) -> None:
     assert replies == [b"one", b"three", b""]
 
 
-def test_settings_and_pings_are_answered_and_errors_raised() -> None:
+def test_settings_and_pings_are_answered_and_errors_raised():
     link = grpc_wire.Http2("127.0.0.1:1")
     _, back = link.feed(grpc_wire.frame(4, 0, 0, b"") + grpc_wire.frame(6, 0, 0, b"12345678"))
     assert back == grpc_wire.frame(4, 1, 0, b"") + grpc_wire.frame(6, 1, 0, b"12345678")
@@ -206,7 +204,7 @@ def test_settings_and_pings_are_answered_and_errors_raised() -> None:
         link.feed(grpc_wire.frame(7, 0, 0, bytes(8)))
 
 
-def test_flow_control_credit_is_respected() -> None:
+def test_flow_control_credit_is_respected():
     link = grpc_wire.Http2("127.0.0.1:1")
     body = b"x" * 16_000
     sent = [link.call("/a/B", body) for _ in range(6)]
@@ -215,7 +213,7 @@ def test_flow_control_credit_is_respected() -> None:
     assert back.count(body) == 2
 
 
-def test_puts_have_unique_keys_and_are_repeated_after_a_reconnect() -> None:
+def test_puts_have_unique_keys_and_are_repeated_after_a_reconnect():
     wire = grpc_wire.PutWire("p", "127.0.0.1:1", 10)
     data = wire.requests(3)
     assert [b"p/%012d" % seq in data for seq in (1, 2, 3, 4)] == [True, True, True, False]

@@ -1,7 +1,5 @@
 """The content of `output.txt` can be parsed, and no message can be mistaken for another (promise 3, rules 38 and 46)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
@@ -28,7 +26,7 @@ times = st.integers(0, MAX_TIME)
 
 
 @given(st.lists(st.tuples(st.integers(0, 63), sessions, times, any_text), max_size=6))
-def test_rule_38_no_accepted_text_can_forge_a_block(messages: list[tuple[int, str, int, str]]) -> None:
+def test_rule_38_no_accepted_text_can_forge_a_block(messages):
     taken = [message for message in messages if records.text_fault(message[3]) is None]
     blocks = [records.render_block(node, records.native_body(session, time, text)) for node, session, time, text in taken]
     wanted: list[str] = []
@@ -43,39 +41,39 @@ def test_rule_38_no_accepted_text_can_forge_a_block(messages: list[tuple[int, st
 
 
 @given(any_text)
-def test_the_text_protocols_body_is_one_line_too(text: str) -> None:
+def test_the_text_protocols_body_is_one_line_too(text):
     assume(records.text_fault(text) is None)
     assert records.render_block(3, text).decode().splitlines() == ["Container 3 ", f"Mensagem: {text}"]
 
 
 @pytest.mark.parametrize("code", CONTROLS)
 @pytest.mark.parametrize("around", ["", "x", "é"])
-def test_rule_38_every_control_character_is_rejected(code: int, around: str) -> None:
+def test_rule_38_every_control_character_is_rejected(code, around):
     assert records.text_fault(around + chr(code) + around) is not None
 
 
 @given(st.text(st.characters(codec="utf-8", exclude_categories=["Cc", "Cs", "Zl", "Zp"]), max_size=200))
-def test_every_other_text_is_accepted(text: str) -> None:
+def test_every_other_text_is_accepted(text):
     assert records.text_fault(text) is None
     assert records.text_fault(f"\t{text}\t") is None, "tabs are text"
 
 
 @pytest.mark.parametrize("letter", ["a", "é", "€", "😀"])
-def test_a_message_is_measured_in_bytes(letter: str) -> None:
+def test_a_message_is_measured_in_bytes(letter):
     fits = MAX_MESSAGE // len(letter.encode())
     assert records.text_fault(letter * fits) is None
     assert records.text_fault(letter * fits + "a" * (MAX_MESSAGE - fits * len(letter.encode()) + 1)) is not None
 
 
 @given(st.integers(0, 63), sessions, times, any_text)
-def test_the_fast_renderer_gives_the_same_bytes(node: int, session: str, time: int, text: str) -> None:
+def test_the_fast_renderer_gives_the_same_bytes(node, session, time, text):
     assume(records.text_fault(text) is None)
     slow = records.render_block(node, records.native_body(session, time, text))
     assert records.native_block(node, session, time, text) == slow
 
 
 @given(sessions, times, any_text)
-def test_a_native_body_is_read_back(session: str, time: int, text: str) -> None:
+def test_a_native_body_is_read_back(session, time, text):
     assume(records.text_fault(text) is None)
     assert records.parse_body(records.native_body(session, time, text)) == (session, str(time), text)
 
@@ -95,21 +93,21 @@ def test_a_native_body_is_read_back(session: str, time: int, text: str) -> None:
         ("", None),
     ],
 )
-def test_the_seeds_bodies_are_parsed_and_nothing_else(body: str, wanted: tuple[str, str, str] | None) -> None:
+def test_the_seeds_bodies_are_parsed_and_nothing_else(body, wanted):
     assert records.parse_body(body) == wanted
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a\n", "a/b", "é", "x" * (MAX_SESSION + 1), "a\u2028", "٣"])
-def test_invalid_session_names(name: str) -> None:
+def test_invalid_session_names(name):
     assert not records.is_session(name)
 
 
 @given(sessions)
-def test_valid_session_names(name: str) -> None:
+def test_valid_session_names(name):
     assert records.is_session(name)
 
 
-def test_rule_46_the_documented_example_is_rendered_byte_for_byte() -> None:
+def test_rule_46_the_documented_example_is_rendered_byte_for_byte():
     blocks = [
         records.render_block(2, records.native_body("2", 368186, "3")),
         records.render_block(4, records.native_body("4", 526895, "3")),

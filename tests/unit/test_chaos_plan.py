@@ -1,7 +1,5 @@
 """The schedule of a chaos run: a pure function of its seed, within its time, with every kind and target in it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -24,12 +22,12 @@ def step(kind: str, target: str = "one", **more: object) -> PlannedFault:
     return PlannedFault(kind=kind, target=target, **values)  # type: ignore[arg-type]  # each value has its field's own type
 
 
-def test_each_seed_has_its_own_reproducible_schedule() -> None:
+def test_each_seed_has_its_own_reproducible_schedule():
     assert draw(7, 60, 5, 5, CHAOS_KINDS) == draw(7, 60, 5, 5, CHAOS_KINDS)
     assert draw(7, 60, 5, 5, CHAOS_KINDS) != draw(8, 60, 5, 5, CHAOS_KINDS)
 
 
-def test_the_schedule_of_a_seed_never_changes() -> None:
+def test_the_schedule_of_a_seed_never_changes():
     """A seed in a bug report has to stay valid; if this changes on purpose, say so in the release notes."""
     assert [(s.at, s.lasts, s.kind, s.target) for s in draw(1, 60, 5, 5, CHAOS_KINDS)][:3] == [
         (0.5, 3.05, "partition", "minority"),
@@ -39,7 +37,7 @@ def test_the_schedule_of_a_seed_never_changes() -> None:
 
 
 @given(st.integers(0, 2**32), st.floats(1, 300), st.integers(1, 9), st.integers(0, 9))
-def test_every_schedule_stays_within_its_time_and_valid_ranges(seed: int, seconds: float, nodes: int, clients: int) -> None:
+def test_every_schedule_stays_within_its_time_and_valid_ranges(seed, seconds, nodes, clients):
     steps = draw(seed, seconds, nodes, clients, CHAOS_KINDS)
     assert steps or seconds < 1.2
     assert [s.number for s in steps] == list(range(1, len(steps) + 1))
@@ -54,14 +52,14 @@ def test_every_schedule_stays_within_its_time_and_valid_ranges(seed: int, second
                     assert FaultRequest.parse(request, range(nodes)).for_ms == pytest.approx(s.lasts * 1000, abs=1)
 
 
-def test_a_minute_has_every_kind_and_every_target_and_faults_overlap() -> None:
+def test_a_minute_has_every_kind_and_every_target_and_faults_overlap():
     steps = draw(3, 60, 5, 5, CHAOS_KINDS)
     assert {s.kind for s in steps} == set(CHAOS_KINDS)
     assert {s.target for s in steps} == {"one", "leader", "holder", "minority", "majority", "all"}
     assert sum(a.at < b.at < a.at + a.lasts for a in steps for b in steps) > len(steps) / 2
 
 
-def test_only_the_requested_kinds_are_scheduled() -> None:
+def test_only_the_requested_kinds_are_scheduled():
     assert {s.kind for s in draw(3, 60, 5, 5, ("kill", "pause"))} == {"kill", "pause"}
 
 
@@ -69,11 +67,11 @@ def test_only_the_requested_kinds_are_scheduled() -> None:
     ("target", "nodes"),
     [("one", (3,)), ("leader", (2,)), ("holder", ()), ("minority", (1, 3)), ("majority", (1, 3, 4)), ("all", (0, 1, 2, 3, 4))],
 )
-def test_each_target_selects_its_nodes(target: str, nodes: tuple[int, ...]) -> None:
+def test_each_target_selects_its_nodes(target, nodes):
     assert victims(step("kill", target), {"leader": 2}, 5) == nodes
 
 
-def test_each_fault_has_its_requests() -> None:
+def test_each_fault_has_its_requests():
     five = range(5)
     cut = requests(step("partition"), (3, 1), five)
     assert [(r["kind"], r["from"], r["to"], r["for_ms"]) for r in cut] == [
@@ -87,7 +85,7 @@ def test_each_fault_has_its_requests() -> None:
     assert [r["jitter"] for r in delays] == [3.0, 3.0]
 
 
-def test_at_the_same_time_faults_end_before_others_begin() -> None:
+def test_at_the_same_time_faults_end_before_others_begin():
     first, second = step("kill", at=0.0, lasts=2.0), step("pause", number=2, at=2.0, lasts=1.0)
     moments = [(at, begins, fault.number) for at, begins, fault in starts_and_ends([second, first])]
     assert moments == [(0.0, True, 1), (2.0, False, 1), (2.0, True, 2), (3.0, False, 2)]
@@ -102,14 +100,12 @@ def test_at_the_same_time_faults_end_before_others_begin() -> None:
         ((OUTCOME,), Counts(1, 49, 60, 0, 0, 0), (), "only 49 messages"),
     ],
 )
-def test_an_inconclusive_run_has_reasons(
-    outcomes: tuple[Outcome, ...], counts: Counts, unchecked: tuple[str, ...], says: str
-) -> None:
+def test_an_inconclusive_run_has_reasons(outcomes, counts, unchecked, says):
     (doubt,) = doubts_of(outcomes, counts, 5, unchecked)
     assert says in doubt
 
 
-def test_a_good_run_is_conclusive() -> None:
+def test_a_good_run_is_conclusive():
     assert doubts_of((OUTCOME,), COUNTS, 5, ()) == ()
 
 
@@ -117,7 +113,7 @@ def test_a_good_run_is_conclusive() -> None:
     ("wrong", "doubts", "verdict", "code"),
     [((), (), "PASS", 0), (("lost",), ("few",), "FAIL", 1), ((), ("few",), "INCONCLUSIVE", 3)],
 )
-def test_the_verdict(wrong: tuple[str, ...], doubts: tuple[str, ...], verdict: str, code: int) -> None:
+def test_the_verdict(wrong, doubts, verdict, code):
     line = Table(("at", "what"), (("0.000 s", "kill leader"),)) if wrong else None
     result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, wrong, doubts, ("the report",), line, Path("r"))
     assert result.exit_code == code
@@ -126,7 +122,7 @@ def test_the_verdict(wrong: tuple[str, ...], doubts: tuple[str, ...], verdict: s
     assert ("Timeline:" in text_of(result.page)) == bool(wrong)
 
 
-def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones() -> None:
+def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
     entries = [TimelineRow(float(at), "node 1", f"event {at}") for at in reversed(range(200))]
     near = time_line(entries, [100.0], margin=2.0).rows
     assert near[0] == ("0.000 s", "node 1", "event 98")

@@ -1,7 +1,5 @@
 """Validation of client requests: accepted ones can be rendered, encoded and applied by all nodes (rules 38, 50, 52)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -35,46 +33,46 @@ def refusal(request: dict[str, Any]) -> ClientProtocolError:
     return caught.value
 
 
-def test_an_append_as_in_the_documentation() -> None:
+def test_an_append_as_in_the_documentation():
     block = render_block(4, native_body("c2", 368186, "3"))
     assert taken(GOOD) == [Message(368186, 4, "c2", 3, block)]
     assert isinstance(taken(GOOD)[0], Message)
 
 
-def test_a_batch_has_consecutive_numbers() -> None:
+def test_a_batch_has_consecutive_numbers():
     messages = taken({"op": "append", "session": "c2", "seq": 3, "messages": [[9, "a"], [8, "b"]]})
     assert [(m.time, m.seq) for m in messages] == [(9, 3), (8, 4)]
 
 
 @pytest.mark.parametrize("seq", [0, -1, True, 1.0, "1", None, MAX_SEQ + 1, 10**400, float("nan")])
-def test_rule_50_an_invalid_seq_is_rejected(seq: object) -> None:
+def test_rule_50_an_invalid_seq_is_rejected(seq):
     assert refusal({**GOOD, "seq": seq}).code == "bad_seq"
 
 
 @pytest.mark.parametrize("time", [-1, True, 1.5, "1", None, MAX_TIME + 1, float("inf"), float("nan"), [], 10**400])
-def test_rule_50_an_invalid_time_is_rejected(time: object) -> None:
+def test_rule_50_an_invalid_time_is_rejected(time):
     error = refusal({**GOOD, "time": time})
     assert (error.code, error.seq) == ("bad_time", 3)
     assert refusal({"session": "c2", "seq": 3, "messages": [[1, "a"], [time, "b"]]}).seq == 4
 
 
 @pytest.mark.parametrize("text", ["a\nb", "\x00", "\ud800", "x" * (MAX_MESSAGE + 1), "é" * MAX_MESSAGE, None, 3, ["a"], {}])
-def test_rule_38_an_invalid_text_is_rejected(text: object) -> None:
+def test_rule_38_an_invalid_text_is_rejected(text):
     error = refusal({**GOOD, "message": text})
     assert (error.code, error.seq) == ("bad_text", 3)
 
 
 @pytest.mark.parametrize("session", ["", "a b", "x" * 65, None, 3, [], "a\n", "x" * 60_000])
-def test_an_invalid_session_is_rejected(session: object) -> None:
+def test_an_invalid_session_is_rejected(session):
     assert refusal({**GOOD, "session": session}).code == "bad_session"
 
 
 @pytest.mark.parametrize("batch", [[], {}, "ab", [[1]], [[1, "a", 2]], [{"time": 1}], ["ab"], [None], 5])
-def test_an_invalid_batch_is_rejected(batch: object) -> None:
+def test_an_invalid_batch_is_rejected(batch):
     assert refusal({"session": "c2", "seq": 3, "messages": batch}).code == "bad_request"
 
 
-def test_a_batch_ends_at_the_highest_number() -> None:
+def test_a_batch_ends_at_the_highest_number():
     assert refusal({"session": "c2", "seq": MAX_SEQ, "messages": [[1, "a"], [1, "b"]]}).code == "bad_request"
     assert len(taken({"session": "c2", "seq": MAX_SEQ, "messages": [[1, "a"]]})) == 1
 
@@ -99,14 +97,14 @@ def test_a_batch_ends_at_the_highest_number() -> None:
         "\ufeff{}",
     ],
 )
-def test_rule_38_garbage_closes_the_connection(line: str) -> None:
+def test_rule_38_garbage_closes_the_connection(line):
     with pytest.raises(ClientProtocolError) as caught:
         read_request(line)
     assert caught.value.close
 
 
 @pytest.mark.parametrize("line", ["{}", " {} \r", '\t{"a":1}', "{}\t "])
-def test_blanks_around_a_request_are_ignored(line: str) -> None:
+def test_blanks_around_a_request_are_ignored(line):
     assert isinstance(read_request(line), dict)
 
 
@@ -128,7 +126,7 @@ requests = st.fixed_dictionaries(
 
 
 @given(requests)
-def test_rule_38_every_accepted_request_can_be_encoded(request: dict[str, Any]) -> None:
+def test_rule_38_every_accepted_request_can_be_encoded(request):
     into: list[Message] = []
     try:
         append = read_append(request, 4, into)
@@ -142,7 +140,7 @@ def test_rule_38_every_accepted_request_can_be_encoded(request: dict[str, Any]) 
 
 
 @given(st.text(st.characters(codec=None), max_size=80))
-def test_any_line_is_a_request_or_rejected(line: str) -> None:
+def test_any_line_is_a_request_or_rejected(line):
     try:
         request = read_request(line)
     except ClientProtocolError:
@@ -151,7 +149,7 @@ def test_any_line_is_a_request_or_rejected(line: str) -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, MAX_TIME), texts), min_size=1, max_size=20), st.integers(1, 1000))
-def test_the_node_reads_what_the_client_writes(messages: list[tuple[int, str]], first: int) -> None:
+def test_the_node_reads_what_the_client_writes(messages, first):
     got: list[Message] = []
     for line in append_requests("c2", first, messages):
         assert line.endswith(b"\n")
@@ -162,14 +160,14 @@ def test_the_node_reads_what_the_client_writes(messages: list[tuple[int, str]], 
     assert [message.seq for message in got] == list(range(first, first + len(messages)))
 
 
-def test_rule_52_large_messages_are_split_over_several_lines() -> None:
+def test_rule_52_large_messages_are_split_over_several_lines():
     lines = append_requests("c2", 1, [(MAX_TIME, "é" * (MAX_MESSAGE // 2))] * 20)
     assert len(lines) > 1
     assert max(map(len, lines)) <= MAX_LINE + 1
     assert sum(len(json.loads(line).get("messages", [0])) for line in lines) == 20
 
 
-def test_rule_52_the_longest_encoded_text_fits_into_a_line() -> None:
+def test_rule_52_the_longest_encoded_text_fits_into_a_line():
     (line,) = append_requests("x" * 64, MAX_SEQ, [(MAX_TIME, '"' * MAX_MESSAGE)])
     assert len(line) <= MAX_LINE
 

@@ -1,7 +1,5 @@
 """The node's clock is monotonic under all circumstances (rule 48)."""
 
-from __future__ import annotations
-
 import time
 
 import pytest
@@ -9,12 +7,12 @@ import pytest
 from node_runtime.clock import MOST_STANDING, Clock, steady_ticks
 
 
-def test_ticks_are_microseconds_of_the_monotonic_clock() -> None:
+def test_ticks_are_microseconds_of_the_monotonic_clock():
     before, ticks, after = time.monotonic(), Clock().ticks(), time.monotonic()
     assert before * 1e6 - 1 <= ticks <= after * 1e6 + 1
 
 
-def test_a_skew_moves_both_clocks_and_zero_restores_them() -> None:
+def test_a_skew_moves_both_clocks_and_zero_restores_them():
     clock = Clock()
     clock.skew(3_600_000_000)
     first, ticks, last = steady_ticks(), clock.ticks(), steady_ticks()
@@ -26,7 +24,7 @@ def test_a_skew_moves_both_clocks_and_zero_restores_them() -> None:
     assert before - 1 < wall < after + 1
 
 
-def test_rule_48_ticks_never_run_backwards() -> None:
+def test_rule_48_ticks_never_run_backwards():
     clock = Clock()
     first = clock.ticks()
     clock.skew(-3_600_000_000)
@@ -39,7 +37,7 @@ def test_rule_48_ticks_never_run_backwards() -> None:
 
 
 @pytest.mark.parametrize("hours", [1, -1])
-def test_rule_48_a_clock_that_is_set_back_continues_soon(hours: int) -> None:
+def test_rule_48_a_clock_that_is_set_back_continues_soon(hours):
     now = [10_000_000_000]
     clock = Clock(lambda: now[0])
     clock.skew(hours * 3_600_000_000)
@@ -53,7 +51,7 @@ def test_rule_48_a_clock_that_is_set_back_continues_soon(hours: int) -> None:
     assert 499_999 <= clock.ticks() - stood <= 500_001, "then it runs at its own speed"
 
 
-def test_after_a_small_step_back_the_clock_stands_still_just_as_long() -> None:
+def test_after_a_small_step_back_the_clock_stands_still_just_as_long():
     now = [5_000_000]
     clock = Clock(lambda: now[0])
     start = clock.ticks()

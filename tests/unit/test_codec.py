@@ -110,13 +110,13 @@ PEER_MESSAGES: st.SearchStrategy[PeerMessage] = st.one_of(
 
 
 @given(NODES, PEER_MESSAGES)
-def test_every_message_survives_a_round_trip(sender: int, message: PeerMessage) -> None:
+def test_every_message_survives_a_round_trip(sender, message):
     frame = codec.encode_frame(TAG, sender, message)
     assert codec.decode_frame(frame, TAG) == codec.Frame(sender, message)
 
 
 @given(messages_in_order())
-def test_a_round_contains_its_messages_and_renders_them(messages: list[Message]) -> None:
+def test_a_round_contains_its_messages_and_renders_them(messages):
     encoded = round_codec.encode_round(7, 3, GENESIS, Policy.TURNS, 100, messages)
     decoded = round_codec.decode_round(encoded.encoded)
     assert decoded == encoded
@@ -126,7 +126,7 @@ def test_a_round_contains_its_messages_and_renders_them(messages: list[Message])
 
 
 @given(st.lists(rounds(), max_size=4))
-def test_packed_rounds_survive_a_round_trip_and_their_count_is_checked(several: list[Round]) -> None:
+def test_packed_rounds_survive_a_round_trip_and_their_count_is_checked(several):
     packed = b"".join(round_codec.pack_rounds(several))
     assert round_codec.unpack_rounds(packed, len(several)) == tuple(several)
     with pytest.raises(PeerProtocolError):
@@ -137,13 +137,13 @@ def test_packed_rounds_survive_a_round_trip_and_their_count_is_checked(several: 
 
 
 @given(DIGESTS, DIGESTS)
-def test_rule_16_the_digest_of_a_round_covers_its_parent(one: bytes, other: bytes) -> None:
+def test_rule_16_the_digest_of_a_round_covers_its_parent(one, other):
     first = round_codec.encode_round(2, 1, one, Policy.TURNS, 0, [])
     second = round_codec.encode_round(2, 1, other, Policy.TURNS, 0, [])
     assert (first.digest == second.digest) == (one == other)
 
 
-def test_a_hello_says_who_speaks_and_which_versions() -> None:
+def test_a_hello_says_who_speaks_and_which_versions():
     hello = codec.encode_hello(TAG, 3)
     assert codec.read_header(hello, 0, TAG) == (codec.HELLO, 3, 2)
     assert codec.read_message(hello, 0, len(hello)) is None
@@ -151,7 +151,7 @@ def test_a_hello_says_who_speaks_and_which_versions() -> None:
     assert not codec.is_hello(codec.encode_frame(TAG, 3, Vote(1, 2, 3, No.YES)), 0)
 
 
-def test_nodes_with_a_version_in_common_understand_each_other_and_others_are_told_why_not() -> None:
+def test_nodes_with_a_version_in_common_understand_each_other_and_others_are_told_why_not():
     own = codec.PROTOCOL_VERSION
     for oldest, newest in ((own, own), (1, own), (own, own + 7), (1, 99)):
         hello = codec.encode_hello(TAG, 3, oldest, newest)
@@ -162,19 +162,19 @@ def test_nodes_with_a_version_in_common_understand_each_other_and_others_are_tol
             codec.read_message(hello, 0, len(hello))
 
 
-def test_a_later_version_may_add_to_a_hello() -> None:
+def test_a_later_version_may_add_to_a_hello():
     hello = codec._frame(TAG, 3, codec.HELLO, bytes((1, 99)) + b"and more", 0)
     assert codec.read_message(hello, 0, len(hello)) is None
 
 
-def test_the_form_of_what_opens_a_connection_never_changes() -> None:
+def test_the_form_of_what_opens_a_connection_never_changes():
     """All versions have to understand it."""
     said = codec.encode_hello(TAG, 3, 4, 5), codec.encode_answer(TAG, 3, "no"), codec.encode_answer(TAG, 3)[:4]
     assert [frame.hex() for frame in said] == OPENINGS
 
 
 @pytest.mark.parametrize("problem", ["", "another cluster", "ä" * 1000])
-def test_an_answer_is_read_once_it_is_complete(problem: str) -> None:
+def test_an_answer_is_read_once_it_is_complete(problem):
     answer = codec.encode_answer(TAG, 3, problem)
     assert all(codec.read_answer(answer[:length], TAG) is None for length in range(len(answer)))
     assert codec.read_answer(answer, TAG) == (
@@ -185,7 +185,7 @@ def test_an_answer_is_read_once_it_is_complete(problem: str) -> None:
     )
 
 
-def test_a_welcome_says_whose_journal_answers() -> None:
+def test_a_welcome_says_whose_journal_answers():
     welcome = codec.encode_answer(TAG, 3, journal=b"j" * 16)
     assert codec.read_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
     assert codec.read_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), "an older one"
@@ -193,7 +193,7 @@ def test_a_welcome_says_whose_journal_answers() -> None:
         codec.read_answer(welcome, b"somebody")
 
 
-def test_what_is_no_answer_to_a_hello_is_refused_at_once() -> None:
+def test_what_is_no_answer_to_a_hello_is_refused_at_once():
     good = codec.encode_answer(TAG, 3, "no")
     endless = codec.FRAME.pack(b"VS", 0, codec.REFUSAL, TAG, 3, 9999, 0)
     for data in (b"HTTP/1.1 400", codec.encode_hello(TAG, 3), good[:-1] + b"x", good + b"x", endless):
@@ -201,14 +201,14 @@ def test_what_is_no_answer_to_a_hello_is_refused_at_once() -> None:
             codec.read_answer(data, TAG)
 
 
-def test_frames_are_decoded_at_any_position_in_a_buffer() -> None:
+def test_frames_are_decoded_at_any_position_in_a_buffer():
     frame = codec.encode_frame(TAG, 1, Vote(1, 2, 3, No.YES))
     data = b"before" + frame + b"after"
     assert codec.read_header(data, 6, TAG) == (4, 1, len(frame) - codec.FRAME.size)
     assert codec.read_message(data, 6, 6 + len(frame)) == Vote(1, 2, 3, No.YES)
 
 
-def test_the_encoding_of_each_kind_is_fixed() -> None:
+def test_the_encoding_of_each_kind_is_fixed():
     """The wire format is a promise between versions: a change here asks for a new PROTOCOL_VERSION."""
     block = render_block(1, native_body("c1", 5, "x"))
     round_ = round_codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [Message(5, 1, "c1", 1, block)])

@@ -1,7 +1,5 @@
 """Lines of the vote log become typed events with correct times, and can be converted back to the same JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 
@@ -36,12 +34,12 @@ def start(ts: float, last: int = 9, term: int = 1) -> str:
 
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
-def test_every_event_of_the_log_has_a_type_with_its_fields(kind: str) -> None:
+def test_every_event_of_the_log_has_a_type_with_its_fields(kind):
     assert {*TYPES[kind].__struct_fields__} - {*Event.__struct_fields__} == set(EVENTS[kind])
 
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
-def test_every_event_of_the_log_has_a_wording(kind: str) -> None:
+def test_every_event_of_the_log_has_a_wording(kind):
     own = {field.name: SAMPLES.get(field.type) for field in fields(TYPES[kind]) if field.name in EVENTS[kind]}
     event = LogReader().read(line(1.0, kind, 1, **own))
     assert event is not None
@@ -51,14 +49,14 @@ def test_every_event_of_the_log_has_a_wording(kind: str) -> None:
         assert mood(event) in {"good", "bad", "event"}
 
 
-def test_an_event_has_the_logged_fields() -> None:
+def test_an_event_has_the_logged_fields():
     event = LogReader().read(line(1.5, "peer_down", peer=2, reason="closed"))
     assert isinstance(event, PeerDown)
     assert event.to_json() == {"event": "peer_down", "node": 0, "term": 1, "ts": 1.5, "peer": 2, "reason": "closed"}
 
 
 @pytest.mark.parametrize("broken", BROKEN)
-def test_a_line_with_missing_fields_is_not_an_event(broken: str) -> None:
+def test_a_line_with_missing_fields_is_not_an_event(broken):
     assert LogReader().read(broken) is None
 
 
@@ -67,7 +65,7 @@ def test_other_peoples_nodes_may_be_careless_with_optional_fields():
     assert (vote.round, vote.ok, vote.reason, vote.digest, vote.persist_us, vote.term) == (7, True, "", "", None, 0)
 
 
-def test_an_event_knows_the_progress_of_its_log() -> None:
+def test_an_event_knows_the_progress_of_its_log():
     reader = LogReader()
     vote = line(2.0, "vote", 3, first=7, round=7, digest="a", ok=True, reason="yes")
     lines = [start(1.0), vote, line(3.0, "follow", 2, leader=1), start(4.0, last=0, term=0)]
@@ -75,8 +73,8 @@ def test_an_event_knows_the_progress_of_its_log() -> None:
     assert [event.before for event in events] == [Position(0, 1), Position(0, 3), Position(0, 3, 7), Position(1, 0)]
 
 
-def test_times_are_correct_while_a_nodes_clock_is_skewed() -> None:
-    def fault(ts: float, amount: float, left: int | None) -> str:
+def test_times_are_correct_while_a_nodes_clock_is_skewed():
+    def fault(ts, amount, left):
         return line(ts, "fault", fault="skew", detail={"kind": "skew", "amount": amount, "left_ms": left})
 
     log = [

@@ -1,7 +1,5 @@
 """Why a block is where it is: its position in the file, its history in the logs, and its longest wait."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -25,29 +23,29 @@ def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanati
 
 
 @pytest.mark.parametrize(("line", "session", "at"), [(1, "1", 0), (2, "1", 0), (3, "0", 1), (6, "3", 2), (8, "0", 0)])
-def test_a_line_is_resolved_to_its_block_and_position_in_the_round(line: int, session: str, at: int) -> None:
+def test_a_line_is_resolved_to_its_block_and_position_in_the_round(line, session, at):
     place = find_round(story().lines(), Wanted(line=line))
     assert (place.block.session, place.blocks.index(place.block)) == (session, at)
 
 
 @pytest.mark.parametrize("wanted", [Wanted(line=99), Wanted(message=("9", 1)), Wanted(message=("3", 3)), Wanted(offset=7)])
-def test_a_missing_message_is_not_found(wanted: Wanted) -> None:
+def test_a_missing_message_is_not_found(wanted):
     assert find_round(story().lines(), wanted) is None
 
 
-def test_an_open_round_is_found_too() -> None:
+def test_an_open_round_is_found_too():
     place = find_round(story().lines()[:2], Wanted(line=1))
     assert (place.end, place.last) == (None, None)
 
 
-def test_the_steps_are_in_order_from_sending_to_acknowledgement() -> None:
+def test_the_steps_are_in_order_from_sending_to_acknowledgement():
     explanation = answer(story(), Wanted(message=("0", 1)))
     first = list(dict.fromkeys(step.kind for step in explanation.steps))
     assert first == ["sent", "proposed", "vote", "decided", "granted", "wrote", "written", "acked"]
     assert sum(wait.us for wait in explanation.waits) == explanation.steps[-1].t - explanation.zero
 
 
-def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
+def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late():
     explanation = answer(story(), Wanted(line=8))
     votes = {step.node: step.text for step in explanation.steps if step.kind == "vote"}
     assert votes[2].startswith("node 2 voted no: session")
@@ -55,7 +53,7 @@ def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late() -> None:
     assert "its leader" in votes[0]
 
 
-def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first() -> None:
+def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_first():
     recording, where = story().recording(), find_round(story().lines(), Wanted(line=1))
     trace = next(trace for trace in recording.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
@@ -68,7 +66,7 @@ def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_fi
     assert all(step.t <= vote.t for step in explanation.steps if step.kind == "vote")
 
 
-def test_a_stalled_turn_is_the_longest_wait_of_its_round() -> None:
+def test_a_stalled_turn_is_the_longest_wait_of_its_round():
     explanation = answer(story(), Wanted(message=("3", 2)))
     assert explanation.longest.stage == "anew"
     assert explanation.longest.us == 250_000
@@ -76,12 +74,12 @@ def test_a_stalled_turn_is_the_longest_wait_of_its_round() -> None:
     assert [step.node for step in explanation.steps if step.kind == "wrote"] == [0]
 
 
-def test_the_separator_line_is_explained_as_the_end_of_its_round() -> None:
+def test_the_separator_line_is_explained_as_the_end_of_its_round():
     explanation = answer(story(), Wanted(line=7), "7")
     assert explanation.why[0] == "Line 7 is the end of round 2, which has 3 blocks (lines 1 to 7, from byte 0)."
 
 
-def test_the_writer_and_the_granting_node_are_named() -> None:
+def test_the_writer_and_the_granting_node_are_named():
     (row,) = answer(story(), Wanted(message=("0", 1))).to_json()
     assert [(turn["writer"], turn["from"]) for turn in row["turns"]] == [(1, 0), (0, 1), (3, 0)]
     assert row["file"]["position"] == 2
@@ -89,7 +87,7 @@ def test_the_writer_and_the_granting_node_are_named() -> None:
     json.dumps(row)
 
 
-def test_a_manually_paused_writer_is_named() -> None:
+def test_a_manually_paused_writer_is_named():
     maker = story()
     recording = maker.recording()
     stalled = recording.traces[4].timeouts[0].t
@@ -98,7 +96,7 @@ def test_a_manually_paused_writer_is_named() -> None:
     assert [step.text for step in explanation.steps if step.kind == "happening"] == ["node 3 was paused manually for 1.25s"]
 
 
-def test_a_stale_writer_is_explained_as_harmless() -> None:
+def test_a_stale_writer_is_explained_as_harmless():
     maker = story()
     position = maker.recording().traces[4].written[0].position
     late = maker.now + 1_000_000
@@ -108,7 +106,7 @@ def test_a_stale_writer_is_explained_as_harmless() -> None:
     assert next(step.text for step in explanation.steps if step.kind == "wrote").startswith("node 0")
 
 
-def test_missing_histories_and_logs_are_reported() -> None:
+def test_missing_histories_and_logs_are_reported():
     maker = story()
     recording = read_recording([])
     explanation = build_explanation("1", recording, None, find_round(maker.lines(), Wanted(line=1)), None)
@@ -117,7 +115,7 @@ def test_missing_histories_and_logs_are_reported() -> None:
     assert explanation.why[0].startswith("Lines 1 and 2 are block 1 of 3")
 
 
-def test_a_replaced_version_of_the_round_is_mentioned() -> None:
+def test_a_replaced_version_of_the_round_is_mentioned():
     maker = story()
     maker.say(1, "ballot", term=0, at=maker.now - 50_000, round=3, digest="other", count=1, offset=0, size=9, messages={})
     recording = maker.recording()
@@ -126,7 +124,7 @@ def test_a_replaced_version_of_the_round_is_mentioned() -> None:
     assert any("never decided" in sentence for sentence in explanation.why)
 
 
-def test_events_of_another_boot_are_placed_by_wall_clock_time() -> None:
+def test_events_of_another_boot_are_placed_by_wall_clock_time():
     maker = story()
     shifted = [json.dumps({**json.loads(line), "mono": json.loads(line)["mono"] + 10**12}) for line in maker.logs[4]]
     maker.logs[4] = shifted
@@ -139,20 +137,20 @@ def test_the_output_fits_and_matches_its_snapshot():
     snapshot.check_view("explain", lambda width: text(answer(story(), Wanted(message=("3", 2))).page, width))
 
 
-def test_the_ascii_output_matches_its_snapshot() -> None:
+def test_the_ascii_output_matches_its_snapshot():
     shown = text(answer(story(), Wanted(line=8)).page).encode("ascii", "votesync.ascii").decode()
     assert "\\" not in shown, "every sign has its own in ASCII"
     snapshot.check("explain_ascii", shown)
 
 
-def test_the_plain_output_matches_its_snapshot() -> None:
+def test_the_plain_output_matches_its_snapshot():
     shown = "\n".join(words(answer(story(), Wanted(message=("3", 2))).page)) + "\n"
     assert shown.isascii()
     snapshot.check("explain_plain", shown)
 
 
-def test_a_skewed_clock_does_not_move_a_nodes_events() -> None:
-    def line(event: str, mono: int, ahead: int) -> str:
+def test_a_skewed_clock_does_not_move_a_nodes_events():
+    def line(event, mono, ahead):
         head = {"ts": 1_700_000_000 + mono / 1e6 + ahead, "mono": mono, "node": 3, "event": event, "term": 1}
         fault = {"fault": "skew", "detail": {"kind": "skew", "amount": 3_600_000}}
         return json.dumps({**head, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})

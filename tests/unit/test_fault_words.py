@@ -1,9 +1,5 @@
 """The arguments of `votesync fault`: the resulting requests, and the errors for invalid ones."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -38,12 +34,12 @@ def dead_links(order: Injection, nodes: int = 5) -> set[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("text", ["partition 0,1/2,3,4", "partition 0,1 / 2,3,4", "partition 2,4,3/1,0", "partition 0,1"])
-def test_a_partition_cuts_exactly_the_links_between_its_groups(text: str) -> None:
+def test_a_partition_cuts_exactly_the_links_between_its_groups(text):
     between = {(a, b) for a in (0, 1) for b in (2, 3, 4)}
     assert dead_links(parse(text)) == between | {(b, a) for a, b in between}
 
 
-def test_a_partition_may_have_many_groups() -> None:
+def test_a_partition_may_have_many_groups():
     alive = {(a, b) for a in FIVE for b in FIVE if a != b} - dead_links(parse("partition 0/1/2,3"))
     assert alive == {(2, 3), (3, 2)}
 
@@ -63,11 +59,11 @@ def test_a_partition_may_have_many_groups() -> None:
         ("cut 0,1:0,1", {(0, 1), (1, 0)}),
     ],
 )
-def test_a_link_expression_selects_its_links(text: str, dead: set[tuple[int, int]]) -> None:
+def test_a_link_expression_selects_its_links(text, dead):
     assert dead_links(parse(text)) == dead
 
 
-def test_cutting_all_cuts_every_link() -> None:
+def test_cutting_all_cuts_every_link():
     assert len(dead_links(parse("cut all"))) == 20
 
 
@@ -96,7 +92,7 @@ def test_cutting_all_cuts_every_link() -> None:
         ("skew 0,1 -300ms", [{"kind": "skew", "from": [0, 1], "amount": -300.0}]),
     ],
 )
-def test_amounts(text: str, requests: list[dict[str, Any]]) -> None:
+def test_amounts(text, requests):
     parsed = parse(text).requests
     assert [{key: value for key, value in request.items() if key != "op"} for request in parsed] == requests
     assert [request["op"] for request in parsed] == ["fault"] * len(parsed)
@@ -145,7 +141,7 @@ def test_amounts(text: str, requests: list[dict[str, Any]]) -> None:
         ("skew x 1s", "no node"),
     ],
 )
-def test_an_invalid_fault_is_rejected_with_a_reason_and_an_example(text: str, says: str) -> None:
+def test_an_invalid_fault_is_rejected_with_a_reason_and_an_example(text, says):
     with pytest.raises(UsageError) as caught:
         parse(text)
     assert says in caught.value.message.lower() or says in caught.value.message
@@ -153,20 +149,20 @@ def test_an_invalid_fault_is_rejected_with_a_reason_and_an_example(text: str, sa
     assert "votesync fault" in caught.value.hint or "Use " in caught.value.hint
 
 
-def test_every_example_works_on_three_nodes() -> None:
+def test_every_example_works_on_three_nodes():
     for kind, example in EXAMPLES.items():
         assert parse_fault(example.split()[2:], range(3), lambda role: [0]).kind == kind
 
 
-def test_roles_are_resolved_only_if_used() -> None:
-    def never(role: str) -> list[int]:
+def test_roles_are_resolved_only_if_used():
+    def never(role):
         pytest.fail(f"nobody asked for {role}")
 
     assert parse_fault(["drop", "4", "10%"], FIVE, never).requests
 
 
 @given(st.lists(st.text(max_size=12), max_size=4), st.sampled_from(list(FAULT_KINDS)))
-def test_any_accepted_fault_is_valid_for_a_node(words: list[str], kind: str) -> None:
+def test_any_accepted_fault_is_valid_for_a_node(words, kind):
     try:
         order = parse_fault([kind, *words], FIVE, lambda role: [0])
     except UsageError:
@@ -182,25 +178,25 @@ def test_any_accepted_fault_is_valid_for_a_node(words: list[str], kind: str) -> 
     ("text", "ms"),
     [("80ms", 80.0), ("+2s", 2000.0), ("-1m", -60_000.0), ("1h", 3_600_000.0), ("7", 7.0), ("7x", None), ("", None)],
 )
-def test_durations(text: str, ms: float | None) -> None:
+def test_durations(text, ms):
     assert milliseconds(text) == ms
 
 
-def test_a_fault_can_name_its_nodes_by_id_or_by_title() -> None:
+def test_a_fault_can_name_its_nodes_by_id_or_by_title():
     fault = parse("cut 1:3")
     assert fault.text() == "cut 1 -> 3"
     assert fault.text("node {}".format) == "cut node 1 -> node 3"
     assert parse("delay 0,2 80ms").text() == "delay 80 ms on every link of 0,2"
 
 
-def test_the_list_merges_equal_faults_of_several_nodes() -> None:
+def test_the_list_merges_equal_faults_of_several_nodes():
     rule = {"kind": "cut", "from": [1], "to": [3], "amount": 0.0, "jitter": 0.0, "left_ms": 1500}
     skew = {"kind": "skew", "from": [0], "to": [0, 1], "amount": -300.0, "jitter": 0.0, "left_ms": None}
     shown = fault_table([(1, rule), (3, rule | {"left_ms": 1400}), (0, skew)])
     assert shown.rows == (("cut", "1", "3", "-", "1,3", "in 1.5 s"), ("skew", "0", "-", "-300 ms", "0", "never"))
 
 
-def test_the_cuts_of_a_partition_are_listed_as_a_partition() -> None:
+def test_the_cuts_of_a_partition_are_listed_as_a_partition():
     ways = [([0], [1, 2]), ([1, 2], [0])]
     rules = [{"kind": "cut", "from": one, "to": other, "left_ms": None} for one, other in ways]
     (row,) = fault_table([(node, rule) for node in range(3) for rule in rules]).rows

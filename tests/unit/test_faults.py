@@ -1,7 +1,5 @@
 """Injected faults: each kind affects exactly its links, for its duration, and reproducibly for a seed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -26,13 +24,13 @@ def panel_of(node: int = 0, allowed: bool = True) -> tuple[FaultPanel, LinkFault
     return FaultPanel(faults, NODES, allowed=allowed, disturb=handicaps.append), faults, handicaps
 
 
-def test_without_faults_messages_are_sent_normally() -> None:
+def test_without_faults_messages_are_sent_normally():
     faults = LinkFaults(0, NODES)
     assert not faults.active
     assert faults.plan(1, 0) == [0]
 
 
-def test_a_cut_is_directed_and_applies_at_both_ends() -> None:
+def test_a_cut_is_directed_and_applies_at_both_ends():
     cut = {"kind": "cut", "from": [0], "to": [1]}
     sender, receiver, third = (faults_of(node, cut) for node in NODES)
     assert sender.plan(1, 0) == []
@@ -44,18 +42,18 @@ def test_a_cut_is_directed_and_applies_at_both_ends() -> None:
     assert not third.active
 
 
-def test_only_a_cut_applies_at_the_receiver() -> None:
+def test_only_a_cut_applies_at_the_receiver():
     for kind in sorted({*KINDS} - {"cut", *INNER_KINDS}):
         assert not faults_of(1, {"kind": kind, "amount": 100, "from": [0], "to": [1]}).active
 
 
-def test_a_fault_without_from_and_to_applies_to_every_link() -> None:
+def test_a_fault_without_from_and_to_applies_to_every_link():
     faults = faults_of(1, {"kind": "cut"})
     assert [faults.plan(peer, 0) for peer in (0, 2)] == [[], []]
     assert [faults.deaf_to(peer, 0) for peer in (0, 2)] == [True, True]
 
 
-def test_a_fault_expires() -> None:
+def test_a_fault_expires():
     faults = faults_of(0, {"kind": "cut", "from": 0, "for_ms": 10}, now=5 * MS)
     assert faults.plan(1, 15 * MS - 1) == []
     assert faults.plan(1, 15 * MS) == [0]
@@ -65,7 +63,7 @@ def test_a_fault_expires() -> None:
     assert not faults.active
 
 
-def test_delayed_messages_arrive_late_and_in_order() -> None:
+def test_delayed_messages_arrive_late_and_in_order():
     faults = faults_of(0, {"kind": "delay", "amount": 20, "jitter": 15, "seed": 1})
     dues = []
     for now in range(0, 200 * MS, MS):
@@ -78,7 +76,7 @@ def test_delayed_messages_arrive_late_and_in_order() -> None:
     assert len(set(late)) > 50
 
 
-def test_healing_a_delay_does_not_reorder_messages() -> None:
+def test_healing_a_delay_does_not_reorder_messages():
     faults = faults_of(0, {"kind": "delay", "amount": 20})
     assert faults.plan(1, 0) == [20 * MS]
     faults.heal()
@@ -90,7 +88,7 @@ def test_healing_a_delay_does_not_reorder_messages() -> None:
 
 
 @pytest.mark.parametrize(("kind", "hit"), [("drop", 0), ("dup", 2)])
-def test_a_percentage_is_the_share_of_affected_messages(kind: str, hit: int) -> None:
+def test_a_percentage_is_the_share_of_affected_messages(kind, hit):
     faults = faults_of(0, {"kind": kind, "amount": 30, "seed": 7})
     share = sum(len(faults.plan(1, 0)) == hit for _ in range(4000)) / 4000
     assert 0.26 < share < 0.34
@@ -100,7 +98,7 @@ def test_a_percentage_is_the_share_of_affected_messages(kind: str, hit: int) -> 
     assert {len(never.plan(1, 0)) for _ in range(100)} == {1}
 
 
-def test_a_reordered_message_is_overtaken_by_the_next() -> None:
+def test_a_reordered_message_is_overtaken_by_the_next():
     faults = faults_of(0, {"kind": "reorder", "amount": 50, "seed": 3})
     dues = [now + faults.plan(1, now)[0] for now in range(0, 100 * MS, MS)]
     assert dues != sorted(dues)
@@ -108,7 +106,7 @@ def test_a_reordered_message_is_overtaken_by_the_next() -> None:
 
 
 @given(st.integers(0, 2**63 - 1))
-def test_the_same_seed_affects_the_same_messages(seed: int) -> None:
+def test_the_same_seed_affects_the_same_messages(seed):
     requests = ({"kind": "drop", "amount": 40}, {"kind": "delay", "amount": 5, "jitter": 5}, {"kind": "dup", "amount": 20})
     one, two = (faults_of(0, *requests, seed=seed) for _ in range(2))
     assert [one.plan(1, now) for now in range(50)] == [two.plan(1, now) for now in range(50)]
@@ -123,7 +121,7 @@ def test_the_same_seed_affects_the_same_messages(seed: int) -> None:
     ),
     st.lists(st.integers(0, 60 * MS), min_size=1, max_size=30),
 )
-def test_no_fault_delivers_a_message_early_or_delays_it_forever(rules: list[tuple[str, float, int]], times: list[int]) -> None:
+def test_no_fault_delivers_a_message_early_or_delays_it_forever(rules, times):
     requests = [{"kind": kind, "for_ms": ms} | ({} if kind == "cut" else {"amount": amount}) for kind, amount, ms in rules]
     faults = faults_of(0, *requests)
     for now in sorted(times):
@@ -133,7 +131,7 @@ def test_no_fault_delivers_a_message_early_or_delays_it_forever(rules: list[tupl
     assert not faults.active
 
 
-def test_skews_add_up_and_do_not_affect_links() -> None:
+def test_skews_add_up_and_do_not_affect_links():
     faults = faults_of(0, {"kind": "skew", "amount": -250, "from": [0]}, {"kind": "skew", "amount": 50, "for_ms": 10})
     assert faults.handicap(0).skew == -200 * MS
     assert faults.handicap(10 * MS).skew == -250 * MS
@@ -141,7 +139,7 @@ def test_skews_add_up_and_do_not_affect_links() -> None:
     assert faults_of(1, {"kind": "skew", "amount": -250, "from": [0]}).handicap(0).skew == 0
 
 
-def test_the_narrowest_rate_of_a_link_counts() -> None:
+def test_the_narrowest_rate_of_a_link_counts():
     wide, narrow = ({"kind": "rate", "from": [0], "to": [1], "amount": mbit} for mbit in (8, 2))
     faults = faults_of(0, wide, narrow | {"for_ms": 10})
     assert faults.rate_to(1, 0) == 0.25, "bytes a microsecond"
@@ -150,7 +148,7 @@ def test_the_narrowest_rate_of_a_link_counts() -> None:
     assert faults.plan(1, 0) == [0], "the transport lets the messages wait"
 
 
-def test_faults_of_disks_and_clients_disturb_their_node_only() -> None:
+def test_faults_of_disks_and_clients_disturb_their_node_only():
     slow = {"kind": "fsync", "from": [0], "amount": 50}
     faults = faults_of(0, slow, slow, {"kind": "eio", "for_ms": 10}, {"kind": "move", "from": [1]})
     assert faults.handicap(0) == Handicap(fsync=100 * MS, eio=True)
@@ -192,18 +190,18 @@ def test_faults_of_disks_and_clients_disturb_their_node_only() -> None:
         ({"kind": "fsync", "amount": 2000}, "0 to 1000 milliseconds"),
     ],
 )
-def test_an_invalid_fault_request_is_rejected_with_the_valid_values(request_: dict[str, Any], words: str) -> None:
+def test_an_invalid_fault_request_is_rejected_with_the_valid_values(request_, words):
     with pytest.raises(FaultError, match=words):
         FaultRequest.parse({"op": "fault", **request_}, NODES)
 
 
-def test_the_number_of_faults_is_limited() -> None:
+def test_the_number_of_faults_is_limited():
     faults = faults_of(0, *({"kind": "cut"} for _ in range(MAX_RULES)))
     with pytest.raises(FaultError, match="Heal some first"):
         faults.add(FaultRequest.parse({"kind": "cut"}, NODES), 0)
 
 
-def test_the_panel_starts_lists_and_heals() -> None:
+def test_the_panel_starts_lists_and_heals():
     panel, faults, _ = panel_of()
     first = panel.handle({"op": "fault", "kind": "cut", "from": [0], "to": [1], "for_ms": 40}, 0)
     assert first == {
@@ -222,13 +220,13 @@ def test_the_panel_starts_lists_and_heals() -> None:
     assert faults.plan(1, 15 * MS) == [0]
 
 
-def test_the_panel_answers_invalid_requests_with_an_error() -> None:
+def test_the_panel_answers_invalid_requests_with_an_error():
     panel, _, _ = panel_of()
     assert panel.handle({"op": "fault", "kind": "melt"}, 0)["ok"] is False
     assert panel.handle({"op": "heal", "id": "all"}, 0)["ok"] is False
 
 
-def test_faults_are_rejected_if_fault_injection_is_off() -> None:
+def test_faults_are_rejected_if_fault_injection_is_off():
     panel, faults, _ = panel_of(allowed=False)
     reply = panel.handle({"op": "fault", "kind": "cut"}, 0)
     assert reply == {"ok": False, "error": "fault injection is off. Start the cluster with `votesync up --faults`."}
@@ -236,7 +234,7 @@ def test_faults_are_rejected_if_fault_injection_is_off() -> None:
     assert panel.handle({"op": "faults"}, 0) == {"ok": True, "faults": []}
 
 
-def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once() -> None:
+def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once():
     panel, _, handicaps = panel_of()
     panel.handle({"op": "fault", "kind": "skew", "amount": 100, "for_ms": 10}, 0)
     assert panel.poll(9 * MS) == []
@@ -245,7 +243,7 @@ def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once() -> 
     assert handicaps == [Handicap(skew=100 * MS), Handicap()]
 
 
-def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first() -> None:
+def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first():
     panel, faults, _ = panel_of()
     panel.handle({"op": "fault", "kind": "cut", "for_ms": 10}, 0)
     assert faults.plan(1, 10 * MS) == [0]

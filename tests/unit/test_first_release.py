@@ -1,7 +1,5 @@
 """The peer protocol of the first release (1274c96), whose frames were recorded from its own code."""
 
-from __future__ import annotations
-
 import pytest
 
 from node_runtime.protocol import codec, round_codec
@@ -68,18 +66,18 @@ FRAMES: list[tuple[PeerMessage, str]] = [
 
 
 @pytest.mark.parametrize(("message", "frame"), FRAMES, ids=lambda each: type(each).__name__)
-def test_rule_89_its_frames_are_read_and_written(message: PeerMessage, frame: str) -> None:
+def test_rule_89_its_frames_are_read_and_written(message, frame):
     data = bytes.fromhex(frame)
     assert codec.decode_frame(data, TAG) == (3, message)
     assert codec.to_early(codec.encode_frame(TAG, 3, message)) == data
 
 
-def test_its_hello_is_read_and_written() -> None:
+def test_its_hello_is_read_and_written():
     hello = codec.encode_early_hello(TAG, 3)
     assert hello.hex() == HELLO
     assert codec.read_message(hello, 0, len(hello)) is None
     assert codec.is_early_hello(hello, 0)
 
 
-def test_it_has_no_word_for_what_is_newer() -> None:
+def test_it_has_no_word_for_what_is_newer():
     assert codec.to_early(codec.encode_frame(TAG, 3, TakeOver(1))) == b""

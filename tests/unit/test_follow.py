@@ -1,7 +1,5 @@
 """What `tail` prints of the past, and how its table grows."""
 
-from __future__ import annotations
-
 import io
 from datetime import UTC
 
@@ -27,7 +25,7 @@ def lost(node: int, peer: int = 2) -> Happening:
     return happening("peer_down", node, peer=peer, reason="closed")
 
 
-def test_only_the_last_rounds_of_the_past_are_kept() -> None:
+def test_only_the_last_rounds_of_the_past_are_kept():
     past = LastRounds(2)
     items: list[Item] = [a_round(1), lost(0), a_round(2), a_round(3)]
     assert past.take(items, until=EPOCH + 10) == []
@@ -35,13 +33,13 @@ def test_only_the_last_rounds_of_the_past_are_kept() -> None:
     assert past.take([a_round(5)], until=EPOCH + 10) == [a_round(5)], "once over, the past stays over"
 
 
-def test_where_only_other_events_are_asked_for_the_last_of_them_are_kept() -> None:
+def test_where_only_other_events_are_asked_for_the_last_of_them_are_kept():
     past = LastRounds(2, Happening)
     assert past.take([lost(0), lost(1), lost(3)], until=EPOCH + 10) == []
     assert past.end() == [lost(1), lost(3)]
 
 
-def test_a_clock_that_is_ahead_does_not_end_the_past() -> None:
+def test_a_clock_that_is_ahead_does_not_end_the_past():
     skew = [0.0, 0.0, 0.0]
     maker = formed(3, skew=skew)
     skew[1] = 3600.0
@@ -52,7 +50,7 @@ def test_a_clock_that_is_ahead_does_not_end_the_past() -> None:
     assert [item.round for item in past.end() if isinstance(item, RoundView)] == [maker.index - 1, maker.index]
 
 
-def test_the_past_can_be_shown_completely_or_not_at_all() -> None:
+def test_the_past_can_be_shown_completely_or_not_at_all():
     assert LastRounds(None).take([a_round(1)], until=EPOCH + 10) == [a_round(1)]
     none = LastRounds(0)
     assert none.take([a_round(1), a_round(2)], until=EPOCH + 10) == []
@@ -67,25 +65,25 @@ def printed(nodes: int, *batches: list[Item], asked: frozenset[str] = frozenset(
     return stream.getvalue()
 
 
-def test_a_table_starts_with_its_legend_and_header() -> None:
+def test_a_table_starts_with_its_legend_and_header():
     text = printed(3, [a_round(7)], [a_round(8)])
     assert text.splitlines()[0].startswith("✓ yes")
     assert text.count("round  term  lead") == 1
     assert [line.split()[1] for line in text.splitlines()[3:]] == ["7", "8"]
 
 
-def test_a_repeated_event_is_printed_again_only_after_the_next_round() -> None:
+def test_a_repeated_event_is_printed_again_only_after_the_next_round():
     text = printed(3, [lost(0)], [lost(0)], [a_round(1), lost(0)])
     assert text.count("lost node 2") == 2
 
 
-def test_routine_events_are_printed_only_on_request() -> None:
+def test_routine_events_are_printed_only_on_request():
     follows = happening("follow", leader=0)
     assert "follows" not in printed(3, [follows])
     assert "node 1 follows node 0" in printed(3, [follows], asked=frozenset({"follow"}))
 
 
-def test_since_accepts_durations_dates_and_unix_seconds() -> None:
+def test_since_accepts_durations_dates_and_unix_seconds():
     assert point_in_time("90s", 1000.0) == 910.0
     assert point_in_time("1.5m", 1000.0) == 910.0
     assert point_in_time("2h", 10_000.0) == 2800.0
@@ -95,7 +93,7 @@ def test_since_accepts_durations_dates_and_unix_seconds() -> None:
         point_in_time("yesterday", 0.0)
 
 
-def test_last_accepts_a_number_or_all() -> None:
+def test_last_accepts_a_number_or_all():
     assert _last(None, follow=True) == 20
     assert _last(None, follow=False) is None
     assert _last("all", follow=True) is None
@@ -105,7 +103,7 @@ def test_last_accepts_a_number_or_all() -> None:
             _last(wrong, follow=True)
 
 
-def test_events_are_checked() -> None:
+def test_events_are_checked():
     assert _events(["leader", "step-down,round"]) == {"leader", "step_down", "round"}
     with pytest.raises(UsageError, match="elections"):
         _events(["elections"])

@@ -1,7 +1,5 @@
 """A history is evidence: messages are recorded before they are sent, and a killed client can continue from it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
@@ -20,7 +18,7 @@ def progress_of(path: Path, session: str) -> Progress:
         return read_progress(lines, session)
 
 
-def test_the_format_is_the_documented_one(tmp_path: Path) -> None:
+def test_the_format_is_the_documented_one(tmp_path):
     path = tmp_path / "history" / "client_3.jsonl"
     history = History(path, "2")
     history.begin(1, 2)
@@ -49,7 +47,7 @@ def test_the_format_is_the_documented_one(tmp_path: Path) -> None:
     assert (done["event"], done["acked"], done["unknown"], done["failed"], done["complete"]) == ("done", 2, 1, 1, True)
 
 
-def test_an_invoke_is_written_before_the_message_is_sent(tmp_path: Path) -> None:
+def test_an_invoke_is_written_before_the_message_is_sent(tmp_path):
     path = tmp_path / "h.jsonl"
     history = History(path, "2")
     history.invoke(1, 5, "a", 0, 1)
@@ -62,7 +60,7 @@ def test_an_invoke_is_written_before_the_message_is_sent(tmp_path: Path) -> None
     assert len(lines_of(path)) == 2
 
 
-def test_a_killed_client_continues_with_its_invoked_messages(tmp_path: Path) -> None:
+def test_a_killed_client_continues_with_its_invoked_messages(tmp_path):
     path = tmp_path / "h.jsonl"
     history = History(path, "2")
     history.begin(1, 50)
@@ -78,7 +76,7 @@ def test_a_killed_client_continues_with_its_invoked_messages(tmp_path: Path) -> 
     assert progress_of(path, "other") == Progress()
 
 
-def test_a_batch_that_ended_early_is_not_complete_and_a_complete_one_is(tmp_path: Path) -> None:
+def test_a_batch_that_ended_early_is_not_complete_and_a_complete_one_is(tmp_path):
     path = tmp_path / "h.jsonl"
     history = History(path, "2")
     history.begin(1, 2)
@@ -93,7 +91,7 @@ def test_a_batch_that_ended_early_is_not_complete_and_a_complete_one_is(tmp_path
     assert progress_of(path, "2").complete
 
 
-def test_a_torn_last_line_is_removed_before_the_next_one(tmp_path: Path) -> None:
+def test_a_torn_last_line_is_removed_before_the_next_one(tmp_path):
     path = tmp_path / "h.jsonl"
     History(path, "2").begin(1, 3)
     whole = path.read_bytes()
@@ -107,16 +105,16 @@ def test_a_torn_last_line_is_removed_before_the_next_one(tmp_path: Path) -> None
     assert len(lines_of(path)) == 1
 
 
-def test_two_processes_agree_on_the_boot_id() -> None:
+def test_two_processes_agree_on_the_boot_id():
     assert boot_id() == boot_id()
 
 
 @given(st.lists(st.binary(max_size=40)))
-def test_any_bytes_can_be_read(lines: list[bytes]) -> None:
+def test_any_bytes_can_be_read(lines):
     assert read_progress(lines, "2") == Progress()
 
 
 @given(st.text(st.characters(codec="utf-8"), max_size=50), st.integers(0, 2**53))
-def test_any_text_survives_a_round_trip(text: str, stamp: int) -> None:
+def test_any_text_survives_a_round_trip(text, stamp):
     line = json.dumps({"event": "invoke", "session": "s", "seq": 1, "time": stamp, "text": text, "node": 0, "mono": 1})
     assert read_progress([line.encode()], "s").pending == {1: (stamp, text)}

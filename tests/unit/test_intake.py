@@ -1,7 +1,5 @@
 """A node's queue: order, duplicates, gaps, one answer for each message, backpressure, timeouts (rules 17, 35 to 37, 58, 67)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest
@@ -49,13 +47,13 @@ def answers(intake: Intake, now: int = 0) -> list[Answer]:
     return collected
 
 
-def test_messages_are_forwarded_in_order_and_only_once() -> None:
+def test_messages_are_forwarded_in_order_and_only_once():
     intake = intake_of(("a", 1), ("b", 1), ("a", 2))
     assert numbers(intake.outbox) == [("a", 1), ("b", 1), ("a", 2)]
     assert intake.count == 3
 
 
-def test_rule_36_messages_after_a_gap_are_returned() -> None:
+def test_rule_36_messages_after_a_gap_are_returned():
     intake = intake_of(("a", 1), log=log_of(chain((1, [msg("c", seq, seq) for seq in range(1, 8)]))))
     ahead = [msg("a", 3), msg("b", 2), msg("c", 9)]
     assert intake.submit([*ahead, msg("c", 8)], "x", 1, 0) == ahead
@@ -69,7 +67,7 @@ def test_rule_36_messages_after_a_gap_are_returned() -> None:
     assert waiting(intake) == [("a", 1), ("c", 8)]
 
 
-def test_rule_35_a_duplicate_is_queued_once_and_every_client_is_answered() -> None:
+def test_rule_35_a_duplicate_is_queued_once_and_every_client_is_answered():
     intake = intake_of(("a", 1), ("a", 2), client="old")
     assert intake.submit([msg("a", 1, 1)], "new", 0, 9) == []
     assert intake.submit([msg("a", 1, 1)], "new", 0, 9) == []
@@ -79,14 +77,14 @@ def test_rule_35_a_duplicate_is_queued_once_and_every_client_is_answered() -> No
     assert settle(intake, round_) == [("old", "a", both), ("new", "a", both[:1])]
 
 
-def test_rule_37_every_client_that_sent_a_message_hears_that_its_fate_is_unknown() -> None:
+def test_rule_37_every_client_that_sent_a_message_hears_that_its_fate_is_unknown():
     intake = intake_of(("a", 1), client="first")
     intake.submit([msg("a", 1, 1)], "second", 0, 0)
     assert intake.tend(TIMEOUT) == 1
     assert intake.take_answers(0) == [Refused("first", "a", 1, "no_quorum"), Refused("second", "a", 1, "no_quorum")]
 
 
-def test_a_client_that_restarts_at_a_lower_number_replaces_its_waiting_messages() -> None:
+def test_a_client_that_restarts_at_a_lower_number_replaces_its_waiting_messages():
     decided = chain((1, [msg("a", 1, 1), msg("a", 2, 2)]))
     intake = Intake(100, log_of(decided, 2), RETRY, TIMEOUT)
     intake.submit([msg("a", 3, 3)], "old", 0, 0)
@@ -98,7 +96,7 @@ def test_a_client_that_restarts_at_a_lower_number_replaces_its_waiting_messages(
 # --- the same number with another content (rule 58) ---
 
 
-def test_rule_58_a_different_message_with_a_waiting_number_is_rejected() -> None:
+def test_rule_58_a_different_message_with_a_waiting_number_is_rejected():
     intake = intake_of(("a", 1), ("a", 2), client="first")
     intake.submit([msg("a", 1, 1, text="other"), msg("a", 2, 2)], "second", 0, 0)
     assert intake.take_answers(0) == [Refused("second", "a", 1, "conflict")]
@@ -106,7 +104,7 @@ def test_rule_58_a_different_message_with_a_waiting_number_is_rejected() -> None
     assert [answer[0] for answer in settle(intake, round_)] == ["first", "second"]
 
 
-def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number() -> None:
+def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number():
     intake = intake_of(("a", 1), ("a", 2), ("a", 3))
     round_ = chain((1, [msg("a", 1, 1, node=2), msg("a", 2, 2, text="other"), msg("a", 3, 3)]))[0]
     intake.settle(round_, 3, 0)
@@ -116,7 +114,7 @@ def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_wi
 
 
 @pytest.mark.parametrize("spread", [1, 40])
-def test_rule_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same(spread: int) -> None:
+def test_rule_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same(spread):
     sent = [msg("a", seq, seq) for seq in range(1, 201)]
     others = [msg("b", seq, seq) for seq in range(1, 201)]
     rounds = chain(*((1, sent[at : at + spread] + others[at : at + spread]) for at in range(0, 200, spread)))
@@ -131,7 +129,7 @@ def test_rule_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same
     assert intake.count == 0
 
 
-def test_rule_35_the_text_decides_not_the_time_and_the_answer_names_the_place() -> None:
+def test_rule_35_the_text_decides_not_the_time_and_the_answer_names_the_place():
     """After `no_quorum`, many programs send a text again under its number with a new time."""
     rounds = chain((1, [msg("z", 1)]), (1, [msg("a", 1, 5, text="hello")]))
     intake = Intake(100, log_of(rounds, 2), RETRY, TIMEOUT)
@@ -147,7 +145,7 @@ def test_rule_35_the_text_decides_not_the_time_and_the_answer_names_the_place() 
 
 
 @given(st.data())
-def test_rule_37_each_message_of_a_round_is_answered_once_with_its_offset(data: st.DataObject) -> None:
+def test_rule_37_each_message_of_a_round_is_answered_once_with_its_offset(data):
     nodes = data.draw(st.lists(st.integers(0, 2), min_size=1, max_size=12))
     seqs = dict.fromkeys("012", 0)
     messages = []
@@ -176,7 +174,7 @@ def test_rule_37_each_message_of_a_round_is_answered_once_with_its_offset(data: 
     assert waiting(intake) == []
 
 
-def test_rule_37_a_turn_answers_only_what_it_wrote() -> None:
+def test_rule_37_a_turn_answers_only_what_it_wrote():
     round_ = chain((1, [msg("a", 1, 1, 0), msg("b", 1, 2, 1), msg("a", 2, 3, 0)]))[0]
     intake = Intake(100, log_of([]), RETRY, TIMEOUT)
     intake.submit([msg("a", 1, 1), msg("a", 2, 3)], "x", 0, 0)
@@ -185,7 +183,7 @@ def test_rule_37_a_turn_answers_only_what_it_wrote() -> None:
     assert [rows[0][0] for _, _, rows in settle(intake, round_)] == [2]
 
 
-def test_what_was_in_the_file_already_is_answered_with_its_place() -> None:
+def test_what_was_in_the_file_already_is_answered_with_its_place():
     rounds = chain((1, [msg("a", 1, 1)]), (1, [msg("a", 2, 2)]))
     log = log_of([])
     intake = intake_of(("a", 1), ("a", 2), log=log)
@@ -193,13 +191,13 @@ def test_what_was_in_the_file_already_is_answered_with_its_place() -> None:
     assert settle(intake, rounds[1]) == [("x", "a", [(1, 1, 0)]), ("x", "a", [(2, 2, rounds[1].offset)])]
 
 
-def test_settling_a_round_without_own_messages_changes_nothing() -> None:
+def test_settling_a_round_without_own_messages_changes_nothing():
     intake = intake_of(("a", 1))
     assert settle(intake, chain((1, [msg("b", 1)]))[0]) == []
     assert waiting(intake) == [("a", 1)]
 
 
-def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_others() -> None:
+def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_others():
     intake = Intake(100_000, log_of([]), RETRY, TIMEOUT, most_bytes=1_000_000)
     large = "x" * 16_000
     seq = 0
@@ -216,14 +214,14 @@ def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_o
     assert (intake.bytes, intake.count) == (0, 0)
 
 
-def test_rule_17_the_queue_is_full_at_its_limit_and_reopens_below_it() -> None:
+def test_rule_17_the_queue_is_full_at_its_limit_and_reopens_below_it():
     intake = intake_of(("a", 1), ("a", 2), most=2)
     assert not intake.has_room()
     settle(intake, chain((1, [msg("a", 1, 1)]))[0])
     assert intake.has_room()
 
 
-def test_rule_37_a_message_that_expires_during_the_write_is_answered_and_counted_once() -> None:
+def test_rule_37_a_message_that_expires_during_the_write_is_answered_and_counted_once():
     round_ = chain((1, [msg("a", 1, 1, 0), msg("b", 1, 2, 1), msg("a", 2, 3, 0)]))[0]
     intake = intake_of(("a", 1), ("a", 2))
     settle(intake, round_, 1)
@@ -233,7 +231,7 @@ def test_rule_37_a_message_that_expires_during_the_write_is_answered_and_counted
     assert intake.count == 0, "below zero, the node would think later that nobody waits, and answer nobody"
 
 
-def test_rule_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_round() -> None:
+def test_rule_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_round():
     round_ = chain((1, [msg("a", 1, 1, 0), msg("b", 1, 2, 1), msg("a", 2, 3, 0), msg("b", 2, 4, 1)]))[0]
     intake = Intake(100, log_of([round_], 1), RETRY, TIMEOUT)
     intake.submit([msg("a", 1, 1), msg("a", 2, 3)], "x", 0, 0)
@@ -249,7 +247,7 @@ def test_rule_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_
 # --- timeouts ---
 
 
-def test_rule_36_a_session_expires_as_a_whole() -> None:
+def test_rule_36_a_session_expires_as_a_whole():
     intake = intake_of(("a", 1), ("a", 2))
     intake.submit([msg("a", 3, 3)], "x", 0, TIMEOUT - 1)
     intake.submit([msg("b", 1)], "y", 0, TIMEOUT - 1)
@@ -259,7 +257,7 @@ def test_rule_36_a_session_expires_as_a_whole() -> None:
     assert intake.submit([msg("a", 1)], "x", 0, TIMEOUT) == [], "and may come again"
 
 
-def test_rule_67_a_message_does_not_expire_while_others_of_its_node_are_answered() -> None:
+def test_rule_67_a_message_does_not_expire_while_others_of_its_node_are_answered():
     intake = intake_of(("small", 1), ("bulk", 1), ("bulk", 2), ("late", 1))
     first, second = chain((1, [msg("bulk", 1, 1)]), (1, [msg("bulk", 2, 2)]))
     settle(intake, first, now=TIMEOUT - 1)
@@ -269,7 +267,7 @@ def test_rule_67_a_message_does_not_expire_while_others_of_its_node_are_answered
     assert intake.tend(3 * TIMEOUT) == 2, "now nothing moves any more"
 
 
-def test_rule_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals() -> None:
+def test_rule_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals():
     intake = intake_of(("a", 1))
     sent = []
     for now in range(0, TIMEOUT, 50):
@@ -280,7 +278,7 @@ def test_rule_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals
     assert sent == [-50, 500, 1000, 2000, 4000]
 
 
-def test_whoever_repeats_a_message_of_another_client_hears_of_it_before_later_ones() -> None:
+def test_whoever_repeats_a_message_of_another_client_hears_of_it_before_later_ones():
     intake = intake_of(("a", 1), client="first")
     intake.submit([msg("a", 1), msg("a", 2)], "second", 0, 0)
     acks = settle(intake, chain((1, [msg("a", 1), msg("a", 2)]))[0])

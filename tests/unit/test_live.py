@@ -1,12 +1,9 @@
 """The data of the page: the moments of a run, rounds as they become complete, and who may do what."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import partial
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 
@@ -35,7 +32,7 @@ PARTS = {
 # --- a recorded run ---
 
 
-def test_elections_faults_and_lost_nodes_are_moments_in_words() -> None:
+def test_elections_faults_and_lost_nodes_are_moments_in_words():
     maker = story()
     maker.say(1, "peer_down", peer=3, reason="closed")
     maker.now += 5_000_000
@@ -55,7 +52,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words() -> None:
     assert all(one.t <= next_one.t for one, next_one in pairwise(happened))
 
 
-def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> None:
+def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
     maker = RunMaker(3)
     for event, more in (
         ("fault", {"fault": "cut", "detail": {"kind": "cut", "from": [0], "to": [1]}}),
@@ -70,7 +67,7 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment() -> 
     assert healed.end == max(band.end for band in picture.bands)
 
 
-def test_a_row_has_every_message_and_permission_of_its_round() -> None:
+def test_a_row_has_every_message_and_permission_of_its_round():
     picture = draw_timeline(story().recording())
     data = run_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
     row = next(row for row in data["rounds"] if row[0] == 2)
@@ -85,14 +82,14 @@ def test_a_row_has_every_message_and_permission_of_its_round() -> None:
     assert 0 <= start < start + took <= picture.end
 
 
-def test_a_long_run_becomes_a_page_with_some_of_its_rounds() -> None:
+def test_a_long_run_becomes_a_page_with_some_of_its_rounds():
     picture = draw_timeline(story().recording())
     picture.rounds = picture.rounds * (MOST_ROUNDS // 2)
     data = run_data(picture, "t")
     assert MOST_ROUNDS // 5 <= len(data["rounds"]) <= MOST_ROUNDS
 
 
-def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_marked(tmp_path: Path) -> None:
+def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_marked(tmp_path):
     run, html = story().keep(tmp_path / "run"), tmp_path / "timeline.html"
     shown = {"what": "its time is less", "places": [{"line": 13, "text": "Container 3 "}], "votes": []}
     rows = [{"rule": "order", "status": "FAIL", "detail": "", "counterexample": shown}, {"verdict": "FAIL"}]
@@ -104,7 +101,7 @@ def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_m
     assert html.read_text("utf-8") == page
 
 
-def test_no_text_can_end_the_script_and_nothing_else_may_run() -> None:
+def test_no_text_can_end_the_script_and_nothing_else_may_run():
     text, policy = assembled(PARTS, {"title": "</script><script>alert(1)</script>"})
     assert text.count("</script>") == 1
     assert json.loads(re.findall(r"<script>(.*)</script>", text)[0])["title"].startswith("</script>")
@@ -113,7 +110,7 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run() -> None:
     assert "default-src 'none'" in policy
 
 
-def test_a_verdict_becomes_one_sentence() -> None:
+def test_a_verdict_becomes_one_sentence():
     passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204}]
     text = "1,204 confirmed messages, each in the file once"
     assert proof(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")]}
@@ -136,7 +133,7 @@ def heard(maker: RunMaker, chronicle: Chronicle, now: float, lines_read: dict[in
         lines_read[node] = len(lines)
 
 
-def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() -> None:
+def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
     maker, asked = RunMaker(), list[tuple[int, int]]()
     chronicle = Chronicle(lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
     lines_read, reader, numbers = dict[int, int](), LogReader(), list[int]()
@@ -153,7 +150,7 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time() 
     assert [row[:9] for row in chronicle.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
 
 
-def test_a_round_that_is_never_written_does_not_hold_up_the_others() -> None:
+def test_a_round_that_is_never_written_does_not_hold_up_the_others():
     maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     maker.round(maker.send("0", 0))
     maker.logs[0] = [line for line in maker.logs[0] if '"written"' not in line]
@@ -162,7 +159,7 @@ def test_a_round_that_is_never_written_does_not_hold_up_the_others() -> None:
     assert [row[0] for row in chronicle.take(GIVEN_UP * 1.1).rows] == [2]
 
 
-def test_a_death_is_told_with_its_time_although_the_node_is_back() -> None:
+def test_a_death_is_told_with_its_time_although_the_node_is_back():
     maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     maker.round(maker.send("0", 0))
     heard(maker, chronicle, 0.0, lines_read, reader)
@@ -178,7 +175,7 @@ def test_a_death_is_told_with_its_time_although_the_node_is_back() -> None:
     assert chronicle.take(6.0).between is None, "nothing is new"
 
 
-def test_a_node_that_was_frozen_by_hand_is_told() -> None:
+def test_a_node_that_was_frozen_by_hand_is_told():
     maker, chronicle = RunMaker(), Chronicle(lambda *_: [])
     heard(maker, chronicle, 0.0, {}, LogReader())
     row = {"ts": 1_700_000_000 + maker.now / 1e6, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
@@ -229,7 +226,7 @@ def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_nod
     assert (row[0], row[8][0], row[10][-1].text) == (3, 3, "39")
 
 
-def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path: Path) -> None:
+def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     maker, chronicle, text = RunMaker(3), Chronicle(lambda *_: []), SharedText(tmp_path / "output.txt")
     assert text.closed() == []
     maker.round(maker.send("0", 0), maker.send("2", 2))
@@ -243,7 +240,7 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path: Path) -> None:
     assert rows[1][10][0].line == 6
 
 
-def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin() -> None:
+def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
     maker, chronicle, lines_read, reader = RunMaker(3), Chronicle(lambda *_: []), dict[int, int](), LogReader()
     for step in range(2 * MOST_ROWS // 100):
         for _ in range(100):
@@ -280,16 +277,16 @@ def guard(*, is_shared: bool = True, now: list[float] | None = None) -> Guard:
         (OWN | {"sec-fetch-site": "same-origin"}, True),
     ],
 )
-def test_other_sites_and_names_are_refused(headers: dict[str, str], is_admitted: bool) -> None:
+def test_other_sites_and_names_are_refused(headers, is_admitted):
     assert guard().admits(headers) is is_admitted
 
 
 @pytest.mark.parametrize(("key", "may"), [("secret", True), ("", False), ("Secret", False), ("sécret", False)])
-def test_only_who_has_the_secret_may_act(key: str, may: bool) -> None:
+def test_only_who_has_the_secret_may_act(key, may):
     assert guard().may_act({"x-votesync-key": key}) is may
 
 
-def test_guests_write_now_and_then_and_only_if_the_page_is_shared() -> None:
+def test_guests_write_now_and_then_and_only_if_the_page_is_shared():
     now = [0.0]
     mine = guard(now=now)
     assert mine.refuses("a", "hello") == ""

@@ -1,7 +1,5 @@
 """The replicated log in memory: matching, cutting, deciding, reading back (rules 11, 12, 16, 23, 34)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -18,12 +16,12 @@ def numbered(count: int, text: str | None = None) -> list[Round]:
     return chain(*((1, [msg("a", seq, seq, text=text)]) for seq in range(1, count + 1)))
 
 
-def test_an_empty_log_starts_at_the_origin() -> None:
+def test_an_empty_log_starts_at_the_origin():
     log = log_of([])
     assert (log.last, log.decided, log.round(0), log.batch(1, 99), log.find_offset(10)) == (ORIGIN, 0, ORIGIN, (), 0)
 
 
-def test_rule_16_only_the_next_round_is_appended() -> None:
+def test_rule_16_only_the_next_round_is_appended():
     rounds, others = numbered(3), numbered(3, "other")
     log = log_of(rounds[:1])
     for wrong in (rounds[0], rounds[2], others[1]):
@@ -33,7 +31,7 @@ def test_rule_16_only_the_next_round_is_appended() -> None:
     assert log.last == rounds[1]
 
 
-def test_rule_12_a_decided_round_is_never_cut() -> None:
+def test_rule_12_a_decided_round_is_never_cut():
     log = log_of(numbered(4), decided=3)
     with pytest.raises(AssertionError, match="3 is decided"):
         log.cut_after(2)
@@ -41,7 +39,7 @@ def test_rule_12_a_decided_round_is_never_cut() -> None:
     assert log.last.index == 3
 
 
-def test_rule_34_truncating_the_log_reverts_the_sessions() -> None:
+def test_rule_34_truncating_the_log_reverts_the_sessions():
     rounds = numbered(4)
     log = log_of(rounds)
     log.cut_after(2)
@@ -52,7 +50,7 @@ def test_rule_34_truncating_the_log_reverts_the_sessions() -> None:
 
 
 @given(st.integers(0, 12), st.integers(0, 12), st.integers(0, 12))
-def test_a_truncated_log_equals_a_shorter_one(count: int, decided: int, keep: int) -> None:
+def test_a_truncated_log_equals_a_shorter_one(count, decided, keep):
     rounds = numbered(count)
     decided = min(decided, count)
     keep = max(decided, min(keep, count))
@@ -63,7 +61,7 @@ def test_a_truncated_log_equals_a_shorter_one(count: int, decided: int, keep: in
     assert [round_.index for round_ in log.batch(1, 1 << 30)] == list(range(1, keep + 1))
 
 
-def test_the_decided_index_never_goes_back_nor_beyond_the_end() -> None:
+def test_the_decided_index_never_goes_back_nor_beyond_the_end():
     log = log_of(numbered(4))
     log.decide(2)
     log.decide(4)
@@ -73,11 +71,11 @@ def test_the_decided_index_never_goes_back_nor_beyond_the_end() -> None:
         log.decide(5)
 
 
-def test_rule_23_a_stored_decided_index_is_never_above_the_last_round() -> None:
+def test_rule_23_a_stored_decided_index_is_never_above_the_last_round():
     assert log_of(numbered(3), decided=9).decided == 3
 
 
-def test_memory_is_bounded_and_old_rounds_come_from_the_journal() -> None:
+def test_memory_is_bounded_and_old_rounds_come_from_the_journal():
     rounds = numbered(400, BIG)
     log = log_of(rounds)
     reads: list[int] = []
@@ -91,7 +89,7 @@ def test_memory_is_bounded_and_old_rounds_come_from_the_journal() -> None:
     assert sum(len(round_.encoded) for round_ in log._rounds) <= log_module.KEPT_BYTES
 
 
-def test_undecided_and_needed_rounds_stay_in_memory() -> None:
+def test_undecided_and_needed_rounds_stay_in_memory():
     rounds = numbered(400, BIG)
     log = log_of(rounds)
     log.trim(401)
@@ -102,7 +100,7 @@ def test_undecided_and_needed_rounds_stay_in_memory() -> None:
 
 
 @pytest.mark.parametrize("undecided", [0, 1, 66, 600])
-def test_rule_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_decided_part(undecided: int) -> None:
+def test_rule_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_decided_part(undecided):
     rounds = numbered(1500, BIG)
     log = Log(lambda first, most: pytest.fail("the journal cannot be read while it is being replayed"))
     kept = len(rounds) - undecided
@@ -113,7 +111,7 @@ def test_rule_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_de
     assert log.sessions.last("a") == log.last.index == kept
 
 
-def test_a_batch_has_at_least_one_round_and_respects_the_limit() -> None:
+def test_a_batch_has_at_least_one_round_and_respects_the_limit():
     rounds = numbered(10, BIG)
     log = log_of(rounds)
     assert log.batch(4, 1) == (rounds[3],)
@@ -121,7 +119,7 @@ def test_a_batch_has_at_least_one_round_and_respects_the_limit() -> None:
     assert log.batch(11, 1 << 20) == ()
 
 
-def test_a_batch_from_the_journal_ends_where_the_log_ends() -> None:
+def test_a_batch_from_the_journal_ends_where_the_log_ends():
     rounds = numbered(400, BIG)
     log = log_of(rounds)
     log.decide(390)
@@ -131,14 +129,14 @@ def test_a_batch_from_the_journal_ends_where_the_log_ends() -> None:
 
 
 @given(st.lists(st.booleans(), max_size=20), st.integers(0, 2000))
-def test_find_offset_returns_the_last_round_that_ends_at_or_before_it(empty: list[bool], offset: int) -> None:
+def test_find_offset_returns_the_last_round_that_ends_at_or_before_it(empty, offset):
     seqs = iter(range(1, 99))
     rounds = chain(*((1, [] if none else [msg("a", next(seqs))]) for none in empty))
     found = log_of(rounds).find_offset(offset)
     assert found == max([0, *(round_.index for round_ in rounds if round_.end <= offset)])
 
 
-def test_noops_take_no_space_in_the_file() -> None:
+def test_noops_take_no_space_in_the_file():
     rounds = noops(1, 2, 2)
     assert [round_.end for round_ in rounds] == [0, 0, 0]
     assert len({round_.digest for round_ in rounds}) == 3

@@ -1,7 +1,5 @@
 """The last rounds are found from the ends of the logs, with the same result as a full read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import pytest
@@ -42,7 +40,7 @@ def long_run(skew: Sequence[float] = ()) -> LogMaker:
 
 
 @pytest.mark.parametrize("skew", [(), (0.0, -0.3, 0.2, 0.0, 0.1)])
-def test_the_last_rounds_are_the_same_as_in_a_full_read(skew: Sequence[float]) -> None:
+def test_the_last_rounds_are_the_same_as_in_a_full_read(skew):
     maker = long_run(skew)
     since = begin_of_last(READ, lambda count: ends(maker, [], count))
     assert since is not None
@@ -51,7 +49,7 @@ def test_the_last_rounds_are_the_same_as_in_a_full_read(skew: Sequence[float]) -
     assert told(near) == told(maker.merged())
 
 
-def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds() -> None:
+def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds():
     maker = long_run()
     asked: list[int] = []
     for _ in range(3000):
@@ -60,7 +58,7 @@ def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds() -> None:
     assert asked == [400, 1600, 6400]
 
 
-def test_a_short_log_is_read_completely() -> None:
+def test_a_short_log_is_read_completely():
     maker = LogMaker(3)
     maker.elect(0)
     maker.burst(READ - 2)

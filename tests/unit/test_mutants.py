@@ -1,7 +1,5 @@
 """The mutants of `python -m tests.mutants` match the current code: each patch applies, and each named test exists."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 
@@ -22,13 +20,13 @@ def copy_of(mutant: Mutant, root: Path) -> Path:
     return Path(shutil.copy(ROOT / "node_runtime" / mutant.file, place))
 
 
-def test_there_are_enough_mutants_with_unique_names() -> None:
+def test_there_are_enough_mutants_with_unique_names():
     assert len(MUTANTS) >= 40
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_each_patch_applies_and_its_tests_exist(mutant: Mutant, tmp_path: Path) -> None:
+def test_each_patch_applies_and_its_tests_exist(mutant, tmp_path):
     path = copy_of(mutant, tmp_path)
     before = path.read_text("utf-8")
     mutant.apply(tmp_path)
@@ -36,7 +34,7 @@ def test_each_patch_applies_and_its_tests_exist(mutant: Mutant, tmp_path: Path) 
     assert all((ROOT / test.partition("::")[0]).is_file() for test in mutant.tests)
 
 
-def test_a_patch_that_does_not_apply_is_an_error(tmp_path: Path) -> None:
+def test_a_patch_that_does_not_apply_is_an_error(tmp_path):
     stray = Mutant("stray", "0", "core/quorum.py", "no such line", "", ())
     copy_of(stray, tmp_path)
     with pytest.raises(PatchError, match="stands 0 times"):
@@ -45,7 +43,7 @@ def test_a_patch_that_does_not_apply_is_an_error(tmp_path: Path) -> None:
         Mutant("syntax", "0", "core/quorum.py", "return nodes // 2 + 1", "return (", ()).apply(tmp_path)
 
 
-def test_the_table_shows_what_detected_each_mutant_and_which_survived() -> None:
+def test_the_table_shows_what_detected_each_mutant_and_which_survived():
     one, two, three = MUTANTS[:3]
     verdicts = [
         Verdict(one, "unit/test_stream.py::test_a", "OneVote", 7, 8),

@@ -1,7 +1,5 @@
 """One conversation in JSON Lines, without sockets: the order of replies, joined acks, room, garbage."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any
@@ -85,7 +83,7 @@ def rows(first: int, last: int, index: int = 12) -> list[tuple[int, int | None, 
     return [(seq, index, seq * 100) for seq in range(first, last + 1)]
 
 
-def test_the_ack_is_the_documented_one() -> None:
+def test_the_ack_is_the_documented_one():
     desk = Desk()
     desk.say(append(3))
     desk.talk.committed("c2", [(3, 12, 4410)])
@@ -93,14 +91,14 @@ def test_the_ack_is_the_documented_one() -> None:
     assert not desk.talk.is_waiting()
 
 
-def test_an_old_duplicate_is_acknowledged_as_a_duplicate() -> None:
+def test_an_old_duplicate_is_acknowledged_as_a_duplicate():
     desk = Desk()
     desk.say(append(3))
     desk.talk.committed("c2", [(3, 12, 4410)], again=True)
     assert desk.replies == [{"ok": True, "session": "c2", "seq": 3, "round": 12, "offset": 4410, "duplicate": True}]
 
 
-def test_each_append_gets_its_own_reply_and_a_batch_a_single_one() -> None:
+def test_each_append_gets_its_own_reply_and_a_batch_a_single_one():
     desk = Desk()
     desk.say(append(1), append(2), batch(3, 5), append(8))
     desk.talk.committed("c2", rows(1, 8))
@@ -108,7 +106,7 @@ def test_each_append_gets_its_own_reply_and_a_batch_a_single_one() -> None:
     assert desk.replies[2] == {"ok": True, "session": "c2", "seq": 7, "first": 3, "round": 12, "offset": 700}
 
 
-def test_the_ack_of_a_batch_never_spans_rounds_or_batches() -> None:
+def test_the_ack_of_a_batch_never_spans_rounds_or_batches():
     desk = Desk()
     desk.say(batch(1, 4), batch(5, 2))
     desk.talk.committed("c2", [*rows(1, 1, 11), *rows(2, 3, 12)])
@@ -117,7 +115,7 @@ def test_the_ack_of_a_batch_never_spans_rounds_or_batches() -> None:
     assert spans == [(1, 1, 11), (2, 3, 12), (4, 4, 13), (5, 6, 13)]
 
 
-def test_an_error_waits_for_the_answers_of_lower_numbers() -> None:
+def test_an_error_waits_for_the_answers_of_lower_numbers():
     desk = Desk()
     desk.say(append(1), append(2), append(3, "bad\n"), append(3))
     assert desk.heard() == []
@@ -127,13 +125,13 @@ def test_an_error_waits_for_the_answers_of_lower_numbers() -> None:
     assert desk.heard() == [2, 3, -3]
 
 
-def test_an_error_does_not_wait_for_other_sessions() -> None:
+def test_an_error_does_not_wait_for_other_sessions():
     desk = Desk()
     desk.say(append(1), append(1, "bad\n", "c3"))
     assert desk.heard() == [-1]
 
 
-def test_a_gap_waits_too_and_has_the_expected_number() -> None:
+def test_a_gap_waits_too_and_has_the_expected_number():
     desk = Desk()
     desk.say(append(1), append(5), append(6))
     desk.talk.failed("c2", 5, "gap", "2 comes first", True, 2)
@@ -147,7 +145,7 @@ def test_a_gap_waits_too_and_has_the_expected_number() -> None:
 
 @settings(max_examples=60)
 @given(st.lists(st.sampled_from(["good", "bad", "gap"]), max_size=12), st.data())
-def test_no_reply_of_a_session_overtakes_a_lower_one(kinds: list[str], data: st.DataObject) -> None:
+def test_no_reply_of_a_session_overtakes_a_lower_one(kinds, data):
     """Whatever goes wrong in between, and however the node bundles its answers."""
     desk = Desk()
     seq = 0
@@ -178,7 +176,7 @@ def test_no_reply_of_a_session_overtakes_a_lower_one(kinds: list[str], data: st.
     assert not desk.talk.is_waiting()
 
 
-def test_when_the_queue_is_full_appends_wait_but_status_is_answered() -> None:
+def test_when_the_queue_is_full_appends_wait_but_status_is_answered():
     desk = Desk()
     desk.room = False
     left = desk.say({"op": "status"}, append(1, "é"), append(2), {"op": "status"})
@@ -193,7 +191,7 @@ def test_when_the_queue_is_full_appends_wait_but_status_is_answered() -> None:
     assert desk.talk.rest is Rest.HALF
 
 
-def test_an_incomplete_line_behind_a_full_queue_waits_only_for_its_client() -> None:
+def test_an_incomplete_line_behind_a_full_queue_waits_only_for_its_client():
     desk = Desk()
     whole = json.dumps(append(1)).encode() + b"\n"
     desk.room = False
@@ -207,7 +205,7 @@ def test_an_incomplete_line_behind_a_full_queue_waits_only_for_its_client() -> N
     assert desk.talk.rest is Rest.HALF, "nobody would read on"
 
 
-def test_nothing_waits_if_the_last_line_fills_the_queue() -> None:
+def test_nothing_waits_if_the_last_line_fills_the_queue():
     desk = Desk()
     whole = json.dumps(append(1)).encode() + b"\n"
     assert desk.talk.feed(whole + b"{") == b"{"
@@ -216,7 +214,7 @@ def test_nothing_waits_if_the_last_line_fills_the_queue() -> None:
     assert desk.talk.rest is Rest.HALF
 
 
-def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it() -> None:
+def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it():
     desk = Desk()
     desk.say({"op": "hello", "session": "c2"}, {"op": "hello", "session": "c3"})
     assert desk.replies == []
@@ -228,7 +226,7 @@ def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it() -> None:
     assert not desk.talk.is_waiting()
 
 
-def test_an_invalid_request_gets_an_error_and_the_connection_stays_open() -> None:
+def test_an_invalid_request_gets_an_error_and_the_connection_stays_open():
     desk = Desk()
     desk.say({"op": "dance"}, {}, append(0), {"op": "hello", "session": ""}, append(1))
     assert [r["code"] for r in desk.replies] == ["bad_request", "bad_request", "bad_seq", "bad_session"]
@@ -248,7 +246,7 @@ def test_an_invalid_request_gets_an_error_and_the_connection_stays_open() -> Non
         b'{"op":"status","x":"' + "é".encode() * 40_000 + b'"}\n',
     ],
 )
-def test_garbage_gets_one_error_line_and_earlier_requests_are_processed(data: bytes) -> None:
+def test_garbage_gets_one_error_line_and_earlier_requests_are_processed(data):
     desk = Desk()
     first = json.dumps(append(1)).encode() + b"\n"
     assert desk.talk.feed(first + data) == b""
@@ -259,7 +257,7 @@ def test_garbage_gets_one_error_line_and_earlier_requests_are_processed(data: by
 
 
 @given(st.binary(max_size=200), st.integers(1, 20))
-def test_no_bytes_in_any_chunks_raise_an_exception(data: bytes, size: int) -> None:
+def test_no_bytes_in_any_chunks_raise_an_exception(data, size):
     desk = Desk()
     left = b""
     for start in range(0, len(data), size):
@@ -270,7 +268,7 @@ def test_no_bytes_in_any_chunks_raise_an_exception(data: bytes, size: int) -> No
 
 
 @given(st.integers(1, 400), st.integers(1, 30))
-def test_chunk_boundaries_do_not_matter(size: int, count: int) -> None:
+def test_chunk_boundaries_do_not_matter(size, count):
     data = b"".join(json.dumps(append(seq, "é" * seq)).encode() + b"\r\n\n" for seq in range(1, count + 1))
     desk = Desk()
     left = b""
@@ -280,7 +278,7 @@ def test_chunk_boundaries_do_not_matter(size: int, count: int) -> None:
     assert [m.seq for m in desk.submitted] == list(range(1, count + 1))
 
 
-def test_the_last_line_may_lack_its_newline_but_has_to_be_complete() -> None:
+def test_the_last_line_may_lack_its_newline_but_has_to_be_complete():
     desk = Desk()
     left = desk.talk.feed(json.dumps(append(1)).encode())
     desk.talk.end(left)
@@ -290,7 +288,7 @@ def test_the_last_line_may_lack_its_newline_but_has_to_be_complete() -> None:
     assert desk.is_closed
 
 
-def test_answered_sessions_take_no_memory() -> None:
+def test_answered_sessions_take_no_memory():
     desk = Desk()
     for number in range(100):
         desk.say(append(1, session=f"s{number}"))
@@ -299,7 +297,7 @@ def test_answered_sessions_take_no_memory() -> None:
     assert len(desk.talk._sessions) == 0
 
 
-def test_rule_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_connection() -> None:
+def test_rule_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_connection():
     desk = Desk()
     desk.say(append(1))
     for _ in range(20):
@@ -308,8 +306,8 @@ def test_rule_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_con
 
 
 @pytest.mark.parametrize("stride", [2, -2])
-def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride: int) -> None:
-    def refuse(count: int) -> None:
+def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride):
+    def refuse(count):
         desk = Desk()
         desk.say(append(1))
         seqs = [10_000 + stride * number for number in range(count)]
@@ -326,7 +324,7 @@ def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride: int) ->
     assert many < 15 * few
 
 
-def test_rule_61_a_slice_of_requests_is_worked_on_at_once() -> None:
+def test_rule_61_a_slice_of_requests_is_worked_on_at_once():
     desk = Desk()
     requests = b'{"op":"status"}\n' * (3 * SLICE)
     left = desk.talk.feed(requests + b"{")
@@ -337,7 +335,7 @@ def test_rule_61_a_slice_of_requests_is_worked_on_at_once() -> None:
     assert desk.talk.rest is Rest.HALF
 
 
-def test_rule_61_requests_that_add_no_message_are_counted() -> None:
+def test_rule_61_requests_that_add_no_message_are_counted():
     desk = Desk()
     desk.say(append(1), append(2), batch(3, 5))
     desk.talk.committed("c2", rows(1, 7))

@@ -1,11 +1,8 @@
 """The plots of the report: round ticks for any data, gaps, texts that do not overlap, nothing beyond the axes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -30,7 +27,7 @@ from votesync_cli.insight.report.plots import report_plots
         (1_700_000, 1_000_000, ["0", "0.5", "1", "1.5"]),
     ],
 )
-def test_linear_axes_have_round_ticks(high: int, unit: int, ticks: list[str]) -> None:
+def test_linear_axes_have_round_ticks(high, unit, ticks):
     assert list(linear(high, 5, unit).ticks.values()) == ticks
 
 
@@ -43,12 +40,12 @@ def test_linear_axes_have_round_ticks(high: int, unit: int, ticks: list[str]) ->
         ([900, 1_300_000], ["1ms", "10ms", "100ms", "1s"]),
     ],
 )
-def test_axes_for_durations_have_round_ticks(values: list[int], ticks: list[str]) -> None:
+def test_axes_for_durations_have_round_ticks(values, ticks):
     assert list(durations(values, 6).ticks.values()) == ticks
 
 
 @given(st.lists(st.integers(0, 10**10), min_size=1), st.integers(6, 16))
-def test_durations_of_any_size_lie_within_their_axis(values: list[int], most: int) -> None:
+def test_durations_of_any_size_lie_within_their_axis(values, most):
     axis = durations(values, most)
     assert axis.low <= max(1, min(values))
     assert max(values) < axis.high
@@ -58,14 +55,14 @@ def test_durations_of_any_size_lie_within_their_axis(values: list[int], most: in
     assert 0 <= places[0] <= places[-1] <= 1
 
 
-def test_a_line_has_a_gap_where_there_is_no_data() -> None:
+def test_a_line_has_a_gap_where_there_is_no_data():
     chart = Chart(180, 100, linear(10, 5), linear(10, 5), "")
     chart.line("p50", [(0, 0), (5, 5), None, (10, 10)], DOT)
     assert '<path class="p50 line" d="M64.0 110.0L114.0 60.0M164.0 10.0">' in chart.svg("", "")
 
 
 @given(st.lists(st.tuples(st.integers(0, 1000), st.text("abc", min_size=1, max_size=30)), max_size=20))
-def test_notes_do_not_overlap_and_fit_the_chart(notes: list[tuple[int, str]]) -> None:
+def test_notes_do_not_overlap_and_fit_the_chart(notes):
     chart = Chart(380, 100, linear(1000, 1), rows(["row"]), "", above=2)
     chart.notes((value, text, "fault") for value, text in sorted(notes))
     texts = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.svg("", ""))
@@ -76,7 +73,7 @@ def test_notes_do_not_overlap_and_fit_the_chart(notes: list[tuple[int, str]]) ->
         assert all(end < start for (_, end), (start, _) in pairwise(ends))
 
 
-def test_names_are_escaped() -> None:
+def test_names_are_escaped():
     chart = Chart(380, 100, linear(1, 1), rows(["<b>"]), "a & b")
     chart.bar("leads", 0, 1, '"<i>"', 0)
     drawn = chart.svg('"<u>"', "<s>")
@@ -84,7 +81,7 @@ def test_names_are_escaped() -> None:
     assert 'aria-label="&quot;&lt;u&gt;&quot;. &lt;s&gt;"' in drawn
 
 
-def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path: Path) -> None:
+def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path):
     model, late = reported(story(), tmp_path), 10**9
     assert "leads term" in report_plots(model)["lanes"].wide
     model.stretches = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]

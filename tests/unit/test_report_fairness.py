@@ -1,9 +1,5 @@
 """Overtaken messages: simple cases, comparison with a naive algorithm, files with and without histories."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -20,17 +16,17 @@ def measured(*rows: tuple[int, int]) -> Overtaking:
     return overtaking([client for client, _ in rows], [t for _, t in rows], NAMES)
 
 
-def test_no_message_is_overtaken_in_sending_order() -> None:
+def test_no_message_is_overtaken_in_sending_order():
     fair = measured((0, 10), (1, 20), (2, 30), (0, 40))
     assert (fair.overtaken, fair.pairs, fair.by) == (0, 0, None)
     assert fair.clients["a"] == (2, 0, None)
 
 
-def test_equal_times_do_not_count_as_overtaking() -> None:
+def test_equal_times_do_not_count_as_overtaking():
     assert measured((0, 10), (1, 10), (2, 10)).overtaken == 0
 
 
-def test_a_message_after_two_later_ones_is_overtaken_once_in_two_pairs() -> None:
+def test_a_message_after_two_later_ones_is_overtaken_once_in_two_pairs():
     unfair = measured((0, 30), (1, 50), (2, 20))
     assert (unfair.messages, unfair.overtaken, unfair.pairs) == (3, 1, 2)
     assert unfair.by == (1, 30, 30, 30)  # by the later of the two: 50 - 20
@@ -38,7 +34,7 @@ def test_a_message_after_two_later_ones_is_overtaken_once_in_two_pairs() -> None
     assert unfair.clients["b"] == (1, 0, None)
 
 
-def test_a_client_does_not_overtake_itself() -> None:
+def test_a_client_does_not_overtake_itself():
     assert measured((0, 50), (0, 20)).overtaken == 0
     mixed = measured((1, 30), (0, 50), (0, 20))  # the 20 of a: behind its own 50, and behind the 30 of b
     assert (mixed.overtaken, mixed.pairs) == (1, 1)
@@ -46,7 +42,7 @@ def test_a_client_does_not_overtake_itself() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 30))))
-def test_it_agrees_with_the_naive_algorithm(rows: list[tuple[int, int]]) -> None:
+def test_it_agrees_with_the_naive_algorithm(rows):
     leads = [
         [later - t for other, later in rows[:place] if other != client and later > t] for place, (client, t) in enumerate(rows)
     ]
@@ -60,7 +56,7 @@ def test_it_agrees_with_the_naive_algorithm(rows: list[tuple[int, int]]) -> None
 
 
 @pytest.fixture
-def maker() -> RunMaker:
+def maker():
     """Client 1 sends first, and is written a round later than client 0."""
     maker = RunMaker()
     early, late = maker.send("1", 1), maker.send("0", 0)
@@ -69,26 +65,26 @@ def maker() -> RunMaker:
     return maker
 
 
-def test_sending_times_come_from_the_histories(maker: RunMaker, tmp_path: Path) -> None:
+def test_sending_times_come_from_the_histories(maker, tmp_path):
     result = reported(maker, tmp_path).order
     assert (result.messages, result.overtaken, result.pairs) == (2, 1, 1)
     assert result.by == (1, 1000, 1000, 1000)
     assert result.clients["1"].overtaken == 1
 
 
-def test_without_histories_the_times_in_the_file_are_used(maker: RunMaker, tmp_path: Path) -> None:
+def test_without_histories_the_times_in_the_file_are_used(maker, tmp_path):
     maker.histories.clear()
     result = reported(maker, tmp_path).order
     assert (result.overtaken, result.by) == (1, (1, 1000, 1000, 1000))
 
 
-def test_a_block_that_is_in_no_history_is_counted_separately(maker: RunMaker, tmp_path: Path) -> None:
+def test_a_block_that_is_in_no_history_is_counted_separately(maker, tmp_path):
     maker.file += f"Container 2 \nMensagem: client 9 time: {EPOCH} - message: 1\n{'#' * 56}\n".encode()
     result = reported(maker, tmp_path).order
     assert (result.messages, result.unplaced) == (2, 1)
 
 
-def test_a_misplaced_block_is_found_by_its_time_and_text(tmp_path: Path) -> None:
+def test_a_misplaced_block_is_found_by_its_time_and_text(tmp_path):
     maker = RunMaker()
     first, second = maker.send("0", 0), maker.send("0", 0)
     maker.round(first)

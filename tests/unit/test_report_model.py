@@ -1,9 +1,6 @@
 """The content of a report on fictitious runs: votes, leaders, waits, moments, tables, and its Markdown."""
 
-from __future__ import annotations
-
 import json
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +11,6 @@ from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.clients import clients
 from votesync_cli.insight.report.happenings import FaultSpan, by_hand, stretches
 from votesync_cli.insight.report.markdown import escaped, fenced, report_markdown
-from votesync_cli.insight.report.model import RunReport
 from votesync_cli.insight.report.moments import DRAWN, KINDS
 from votesync_cli.insight.report.nodes import Reign, VoteStats, find_reigns
 from votesync_cli.insight.report.story import run_story
@@ -24,7 +20,7 @@ from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
 
 @pytest.fixture(scope="module")
-def model(tmp_path_factory: pytest.TempPathFactory) -> RunReport:
+def model(tmp_path_factory):
     """The report of the story."""
     return reported(story(), tmp_path_factory.mktemp("story"))
 
@@ -32,7 +28,7 @@ def model(tmp_path_factory: pytest.TempPathFactory) -> RunReport:
 # --- votes, turns, leaders ---
 
 
-def test_each_node_has_its_votes_turns_and_terms(model: RunReport) -> None:
+def test_each_node_has_its_votes_turns_and_terms(model):
     own = {node.node: node for node in model.votes.nodes}
     assert (own[0].yes, own[0].terms, own[2].terms) == (4, 1, 1)
     assert dict(own[2].no) == {"session": 1}
@@ -42,7 +38,7 @@ def test_each_node_has_its_votes_turns_and_terms(model: RunReport) -> None:
     assert model.votes.states == {"written": 4}
 
 
-def test_a_leader_leads_until_it_steps_down(model: RunReport) -> None:
+def test_a_leader_leads_until_it_steps_down(model):
     first, second = model.votes.reigns
     assert (first.node, first.term, first.why) == (0, 1, "node 2 is in term 2")
     assert (second.node, second.term, second.why) == (2, 2, "the run ended")
@@ -50,7 +46,7 @@ def test_a_leader_leads_until_it_steps_down(model: RunReport) -> None:
     assert model.votes.leaderless == second.start - first.end
 
 
-def test_a_dead_leader_leads_until_another_node_loses_contact() -> None:
+def test_a_dead_leader_leads_until_another_node_loses_contact():
     maker = RunMaker()
     maker.round(maker.send("0", 0))
     maker.now += 500_000
@@ -64,7 +60,7 @@ def test_a_dead_leader_leads_until_another_node_loses_contact() -> None:
     assert second.node == 1
 
 
-def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merged() -> None:
+def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merged():
     maker = RunMaker()
     maker.now += 700_000
     maker.say(1, "peer_down", peer=3, reason="connection lost")
@@ -84,7 +80,7 @@ def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merge
     assert FaultSpan(0, 1, "cut", (0, 1, 2)).text(3) == "cut at all nodes"
 
 
-def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause() -> None:
+def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
     rows: list[object] = [
         {"ts": 1000.5, "mono": 500_000, "verb": "pause", "what": "cluster_sync_3"},
         {"ts": 1000.6, "mono": 600_000, "verb": "fault", "what": "cut 0 1"},  # the nodes tell of it
@@ -100,7 +96,7 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause() -> None:
     assert FaultSpan(0, 1, "paused", (2,)).text(5) == "node 2 paused"
 
 
-def test_the_story_tells_who_led_after_the_leader_was_killed() -> None:
+def test_the_story_tells_who_led_after_the_leader_was_killed():
     seen = VoteStats(reigns=[Reign(0, 1, 0, 18_000_000, ""), Reign(3, 2, 18_400_000, 30_000_000, "")])
     deeds = [(9_000_000, Deed(0, 0.0, "kill", "cluster_sync_5")), (18_000_000, Deed(0, 0.0, "kill", "cluster_sync_1"))]
     down = [FaultSpan(18_100_000, 25_000_000, "down", (0,)), FaultSpan(26_000_000, 27_000_000, "down", (1, 2))]
@@ -113,7 +109,7 @@ def test_the_story_tells_who_led_after_the_leader_was_killed() -> None:
     ]
 
 
-def test_events_before_the_cluster_was_recreated_are_ignored() -> None:
+def test_events_before_the_cluster_was_recreated_are_ignored():
     maker = RunMaker()
     maker.round(maker.send("0", 0))
     for node in range(5):
@@ -126,7 +122,7 @@ def test_events_before_the_cluster_was_recreated_are_ignored() -> None:
 # --- clients ---
 
 
-def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model: RunReport) -> None:
+def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model):
     assert model.wait.many == 8
     own = {client.session: client for client in model.clients or ()}
     assert own["3"].wait.most > 250_000  # its turn stalled
@@ -134,7 +130,7 @@ def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model
     assert sum(bucket.many for bucket in model.classes) == 8
 
 
-def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path: Path) -> None:
+def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path):
     maker = story()
     history = (maker.keep(tmp_path / "run") / "history" / "client_3.jsonl").read_text("utf-8")
     rows = [json.loads(line) for line in history.splitlines()]
@@ -148,7 +144,7 @@ def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path: Path) -
     assert people.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait
 
 
-def test_the_rates_add_up_to_the_number_of_messages(model: RunReport) -> None:
+def test_the_rates_add_up_to_the_number_of_messages(model):
     cut = model.curves.cut
     assert sum(model.curves.rate) * cut.width / 1e6 == pytest.approx(8)
     assert model.messages == 8
@@ -157,7 +153,7 @@ def test_the_rates_add_up_to_the_number_of_messages(model: RunReport) -> None:
 # --- moments ---
 
 
-def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model: RunReport) -> None:
+def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model):
     kinds = {reason.kind for moment in model.moments for reason in moment.reasons}
     assert kinds == {"election", "stall", "refusal", "slow"}
     assert all(moment.svg.startswith("<svg") for moment in model.moments)
@@ -166,7 +162,7 @@ def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model: 
     assert "turn 0 stalled: nothing from node 3 for 250ms" in [reason.text for reason in stalled.reasons]
 
 
-def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_path: Path) -> None:
+def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_path):
     maker = RunMaker()
     for number in range(3 * DRAWN):
         maker.round(maker.send("1", 1), stalls=number % 3 == 0)
@@ -182,7 +178,7 @@ def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_p
     assert all(moment.undrawn for moment in model.moments if not moment.svg)
 
 
-def test_an_election_after_the_last_round_is_included(tmp_path: Path) -> None:
+def test_an_election_after_the_last_round_is_included(tmp_path):
     maker = RunMaker()
     maker.round(maker.send("1", 1))
     maker.elect(1)
@@ -194,7 +190,7 @@ def test_an_election_after_the_last_round_is_included(tmp_path: Path) -> None:
 # --- words ---
 
 
-def test_events_are_chronological_and_merged_over_all_nodes(model: RunReport) -> None:
+def test_events_are_chronological_and_merged_over_all_nodes(model):
     texts = [event.text for event in model.events]
     assert texts[0] == "nodes 0, 1, 2, 3 and 4 started with an empty journal"
     assert "node 2 voted no on round 3: session" in texts
@@ -203,7 +199,7 @@ def test_events_are_chronological_and_merged_over_all_nodes(model: RunReport) ->
     assert model.stretches[0].kind == "cut"
 
 
-def test_a_long_table_keeps_its_first_and_last_rows(tmp_path: Path) -> None:
+def test_a_long_table_keeps_its_first_and_last_rows(tmp_path):
     maker = RunMaker()
     for _ in range(300):
         maker.now += 2_000_000
@@ -214,7 +210,7 @@ def test_a_long_table_keeps_its_first_and_last_rows(tmp_path: Path) -> None:
     assert "started" in cut.table.rows[0][2]
 
 
-def test_the_report_as_json_is_one_valid_object(model: RunReport) -> None:
+def test_the_report_as_json_is_one_valid_object(model):
     (row,) = model.to_json()
     again = json.loads(json.dumps(row))
     assert again["messages"] == 8
@@ -234,17 +230,17 @@ def test_the_report_as_json_is_one_valid_object(model: RunReport) -> None:
         ("&lt;", r"\&lt;"),
     ],
 )
-def test_text_is_escaped_in_markdown(plain: str, marked: str) -> None:
+def test_text_is_escaped_in_markdown(plain, marked):
     assert escaped(plain) == marked
 
 
-def test_a_code_fence_is_longer_than_any_fence_inside() -> None:
+def test_a_code_fence_is_longer_than_any_fence_inside():
     assert fenced("``` a ````").startswith("`````\n")
 
 
-def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(model: RunReport) -> None:
+def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(model):
     assert model.curves.cut.parts <= 10
 
 
-def test_the_report_as_markdown(model: RunReport) -> None:
+def test_the_report_as_markdown(model):
     snapshot.check("report_md", "".join(report_markdown(model)))

@@ -1,7 +1,5 @@
 """The statistics of a report, on simple values and compared with naive algorithms."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 
@@ -14,11 +12,11 @@ from votesync_cli.insight.numbers import Bucket, Grid, evenness, histogram, inve
 
 
 @pytest.mark.parametrize(("share", "value"), [(0.5, 50), (0.99, 99), (0.991, 100), (1.0, 100), (0.01, 1), (0.001, 1)])
-def test_a_quantile_is_a_nearest_rank_quantile(share: float, value: int) -> None:
+def test_a_quantile_is_a_nearest_rank_quantile(share, value):
     assert quantile(range(1, 101), share) == value
 
 
-def test_few_values_have_quantiles_and_an_empty_list_has_none() -> None:
+def test_few_values_have_quantiles_and_an_empty_list_has_none():
     assert quantile([7], 0.99) == 7
     assert quantile([1, 9], 0.5) == 1
     assert quantile([], 0.5) is None
@@ -27,7 +25,7 @@ def test_few_values_have_quantiles_and_an_empty_list_has_none() -> None:
 
 
 @given(st.lists(st.integers(0, 10**9), min_size=1), st.floats(0.001, 1))
-def test_a_quantile_splits_the_values_at_its_share(values: list[int], share: float) -> None:
+def test_a_quantile_splits_the_values_at_its_share(values, share):
     middle = quantile(sorted(values), share)
     assert middle is not None
     assert sum(value <= middle for value in values) >= math.ceil(share * len(values) - 1e-6)
@@ -35,7 +33,7 @@ def test_a_quantile_splits_the_values_at_its_share(values: list[int], share: flo
 
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 10**12))
-def test_the_time_axis_is_covered_by_a_few_round_intervals(start: int, span: int) -> None:
+def test_the_time_axis_is_covered_by_a_few_round_intervals(start, span):
     cut = time_grid(start, start + span)
     assert 1 <= cut.parts <= numbers.PARTS
     assert str(cut.width).rstrip("0") in {"1", "2", "5"}
@@ -43,13 +41,13 @@ def test_the_time_axis_is_covered_by_a_few_round_intervals(start: int, span: int
     assert cut.begin(cut.at(start + span)) <= start + span < cut.begin(cut.parts)
 
 
-def test_values_belong_to_the_interval_of_their_time() -> None:
+def test_values_belong_to_the_interval_of_their_time():
     cut = Grid(100, 10, 3)
     assert numbers.sums(cut, [(100, 1), (109, 2), (110, 4), (129, 8), (500, 16)]) == [3, 4, 24]
     assert numbers.spreads(cut, [(101, 5), (102, 9), (125, 1)]) == [(2, 5, 9, 9), None, (1, 1, 1, 1)]
 
 
-def test_the_buckets_of_a_histogram_are_adjacent_and_contain_every_value() -> None:
+def test_the_buckets_of_a_histogram_are_adjacent_and_contain_every_value():
     assert histogram([]) == []
     assert histogram([1000]) == [Bucket(1000, 1334, 1)]
     buckets = histogram([0, 1, 1, 999, 1000])
@@ -58,7 +56,7 @@ def test_the_buckets_of_a_histogram_are_adjacent_and_contain_every_value() -> No
 
 
 @given(st.lists(st.integers(0, 10**8), min_size=1))
-def test_no_value_is_missing_from_a_histogram(values: list[int]) -> None:
+def test_no_value_is_missing_from_a_histogram(values):
     buckets = histogram(sorted(values))
     assert sum(bucket.many for bucket in buckets) == len(values)
     assert all(a.below == b.least for a, b in pairwise(buckets))
@@ -66,12 +64,12 @@ def test_no_value_is_missing_from_a_histogram(values: list[int]) -> None:
 
 
 @given(st.lists(st.integers(0, 20)))
-def test_inversions_are_counted_like_the_naive_algorithm_does(values: list[int]) -> None:
+def test_inversions_are_counted_like_the_naive_algorithm_does(values):
     slow = sum(values[i] > later for i in range(len(values)) for later in values[i + 1 :])
     assert inversions(values) == slow
 
 
-def test_evenness_is_one_for_equal_values_and_lowest_if_one_has_everything() -> None:
+def test_evenness_is_one_for_equal_values_and_lowest_if_one_has_everything():
     assert evenness([5, 5, 5, 5]) == 1
     assert evenness([8, 0, 0, 0]) == pytest.approx(0.25)
     assert evenness([0, 0]) == 1

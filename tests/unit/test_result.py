@@ -1,7 +1,5 @@
 """The results of the commands about services, clients and this machine: text, JSON and exit codes."""
 
-from __future__ import annotations
-
 import json
 
 from votesync_cli.commands import doctor, ps, send, status, up, wait
@@ -13,7 +11,7 @@ from votesync_cli.result import Answer, Said, Table
 from votesync_cli.views.page import text
 
 
-def test_ps_shows_how_a_service_ended() -> None:
+def test_ps_shows_how_a_service_ended():
     row = Observed("client_1", "client", 0, "exited", exit_code=137, container="0123456789abcdef0123")
     shown = ps.service_table("p", "docker", [row])
     assert "exited (137)" in text(shown.page)
@@ -23,7 +21,7 @@ def test_ps_shows_how_a_service_ended() -> None:
     assert ps.service_table("p", "docker", ()).page == ("Project p has no services on the docker engine.",)
 
 
-def test_ps_as_json_has_all_fields() -> None:
+def test_ps_as_json_has_all_fields():
     row = Observed("cluster_sync_1", "node", 0, "running", "healthy", pid=4711, client_address="127.0.0.1:5000")
     (fields,) = ps.service_table("p", "local", [row]).rows
     assert {"service", "role", "id", "state", "health", "pid", "container", "client_address"} <= set(fields)
@@ -44,14 +42,14 @@ def node(number: int, *, healthy: bool = True) -> NodeStatus:
     return NodeStatus(f"cluster_sync_{number + 1}", number, "running", fields)
 
 
-def test_status_fails_without_a_healthy_majority() -> None:
+def test_status_fails_without_a_healthy_majority():
     lost = NodeStatus("cluster_sync_9", 8, "exited", None, "not running")
     assert status.listing("p", (node(0), node(1), lost)).exit_code == 0
     assert status.listing("p", (node(0), node(1, healthy=False), lost)).exit_code == 1
     assert status.listing("p", (node(0), lost)).exit_code == 1, "a half is no majority"
 
 
-def test_status_shows_why_a_node_does_not_respond() -> None:
+def test_status_shows_why_a_node_does_not_respond():
     dead = NodeStatus("cluster_sync_2", 1, "exited", None, "not running")
     silent = NodeStatus("cluster_sync_3", 2, "running", None, "it did not answer within 2 s")
     shown = status.listing("p", (node(0), dead, silent))
@@ -64,7 +62,7 @@ def test_status_shows_why_a_node_does_not_respond() -> None:
     assert table.rows[0][table.columns.index("lag")] == "2", "rounds that it has and does not know to be decided"
 
 
-def test_wait_names_the_client_that_failed() -> None:
+def test_wait_names_the_client_that_failed():
     result = wait.client_summary([Ended("client_1", 0), Ended("client_2", 1, "no node answers"), Ended("client_3", None)])
     assert result.exit_code == 1
     assert "client_2 failed with exit code 1: no node answers" in result.page
@@ -72,7 +70,7 @@ def test_wait_names_the_client_that_failed() -> None:
     assert wait.client_summary([Ended("client_1", 0)]).exit_code == 0
 
 
-def test_wait_shows_the_progress_of_a_stopped_client() -> None:
+def test_wait_shows_the_progress_of_a_stopped_client():
     line = json.dumps({"event": "done", "session": "0", "acked": 39, "unknown": 1, "of": 230, "complete": False})
     assert wait.client_summary([Ended("client_1", 143, line), Ended("client_2", 137)]).page == (
         "0 of 2 clients finished.",
@@ -81,7 +79,7 @@ def test_wait_shows_the_progress_of_a_stopped_client() -> None:
     )
 
 
-def test_send_fails_if_a_line_is_not_acknowledged() -> None:
+def test_send_fails_if_a_line_is_not_acknowledged():
     good = {"ok": True, "session": "s", "seq": 1, "round": 3, "offset": 77}
     old = {"ok": True, "session": "s", "seq": 2, "round": None, "offset": None}
     bad = {"ok": False, "session": "s", "error": "no majority"}
@@ -92,7 +90,7 @@ def test_send_fails_if_a_line_is_not_acknowledged() -> None:
     assert failed.page[1:] == ["s: not acknowledged: no majority", "1 of 2 lines was not acknowledged."]
 
 
-def test_doctor_fails_only_for_missing_requirements() -> None:
+def test_doctor_fails_only_for_missing_requirements():
     absent = Check("docker", False, "no daemon", "start it", needed=False)
     assert doctor.checklist([Check("python", True, "3.11"), absent]).exit_code == 0
     assert absent.cells()[1] == "absent"
@@ -100,7 +98,7 @@ def test_doctor_fails_only_for_missing_requirements() -> None:
     assert Check("disk", True, "empty", "make room").cells()[3] == "", "nothing to mend"
 
 
-def test_a_dry_run_shows_each_step_and_its_reason() -> None:
+def test_a_dry_run_shows_each_step_and_its_reason():
     steps = [
         Operation("create", "cluster_sync_1", "node", "not created yet"),
         Operation("nothing", "client_1", "client", "it runs"),
@@ -110,6 +108,6 @@ def test_a_dry_run_shows_each_step_and_its_reason() -> None:
     assert shown.page[-1] == "1 change to project p on the local engine."
 
 
-def test_a_message_has_its_facts_as_json() -> None:
+def test_a_message_has_its_facts_as_json():
     result = Said("kill", "It was killed.", {"service": "cluster_sync_1"})
     assert (result.page, list(result.to_json())) == (("It was killed.",), [{"verb": "kill", "service": "cluster_sync_1"}])

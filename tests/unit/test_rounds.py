@@ -1,7 +1,5 @@
 """Gathering, sorting, checking and the turns of a round (rules 16, 36, 50)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import groupby
 
@@ -40,7 +38,7 @@ def drain(pool: Gathering, most: int) -> list[list[Message]]:
 
 
 @given(streams(), st.integers(1, 8))
-def test_rounds_are_sorted_and_sessions_stay_in_order(messages: list[Message], most: int) -> None:
+def test_rounds_are_sorted_and_sessions_stay_in_order(messages, most):
     pool = Gathering()
     assert pool.offer(messages, SessionTable()) == len(messages)
     rounds = drain(pool, most)
@@ -56,7 +54,7 @@ def test_rounds_are_sorted_and_sessions_stay_in_order(messages: list[Message], m
 
 
 @given(streams(), st.integers(0, 3))
-def test_rule_36_a_split_round_is_a_valid_round_for_each_writer(messages: list[Message], writer_turns: int) -> None:
+def test_rule_36_a_split_round_is_a_valid_round_for_each_writer(messages, writer_turns):
     pool = Gathering()
     pool.offer(messages, SessionTable())
     taken = pool.take(100)
@@ -72,7 +70,7 @@ def test_rule_36_a_split_round_is_a_valid_round_for_each_writer(messages: list[M
 
 
 @given(st.lists(st.tuples(NODES, st.integers(0, 99)), min_size=1), st.integers(0, 3))
-def test_a_round_is_split_if_its_writers_would_alternate_too_often(keys: list[tuple[int, int]], writer_turns: int) -> None:
+def test_a_round_is_split_if_its_writers_would_alternate_too_often(keys, writer_turns):
     messages = sorted(msg(f"s{number}", 1, time, node) for number, (node, time) in enumerate(keys))
     alternations = [node for node, _ in groupby(message.node for message in messages)]
     parts = split(messages, writer_turns)
@@ -82,21 +80,21 @@ def test_a_round_is_split_if_its_writers_would_alternate_too_often(keys: list[tu
         assert parts == [messages]
 
 
-def test_a_message_with_a_smaller_time_than_the_one_before_waits_for_the_next_round() -> None:
+def test_a_message_with_a_smaller_time_than_the_one_before_waits_for_the_next_round():
     pool = Gathering()
     pool.offer([msg("a", 1, 9), msg("a", 2, 5), msg("b", 1, 7)], SessionTable())
     assert pool.take(10) == [msg("b", 1, 7), msg("a", 1, 9)]
     assert pool.take(10) == [msg("a", 2, 5)]
 
 
-def test_rule_50_equal_times_are_ordered_by_node_then_session_then_number() -> None:
+def test_rule_50_equal_times_are_ordered_by_node_then_session_then_number():
     pool = Gathering()
     pool.offer([msg("c", 1, 3, 1), msg("a", 1, 3, 2), msg("b", 1, 3, 1), msg("b", 2, 3, 1)], SessionTable())
     order = [(message.node, message.session, message.seq) for message in pool.take(10)]
     assert order == [(1, "b", 1), (1, "b", 2), (1, "c", 1), (2, "a", 1)]
 
 
-def test_rules_35_36_duplicates_and_messages_after_a_gap_are_left_out() -> None:
+def test_rules_35_36_duplicates_and_messages_after_a_gap_are_left_out():
     pool, table = Gathering(), SessionTable()
     table.apply(chain((1, [msg("a", 1), msg("a", 2, 2)]))[0])
     assert pool.offer([msg("a", 1), msg("a", 2), msg("a", 4, 4), msg("b", 2)], table) == 0
@@ -105,7 +103,7 @@ def test_rules_35_36_duplicates_and_messages_after_a_gap_are_left_out() -> None:
     assert [message.seq for message in pool.take(10)] == [3, 4, 5]
 
 
-def test_a_round_is_limited_in_messages_and_in_bytes() -> None:
+def test_a_round_is_limited_in_messages_and_in_bytes():
     pool = Gathering()
     pool.offer([msg("a", seq, seq, text="x" * 16_000) for seq in range(1, 101)], SessionTable())
     assert [len(taken) for taken in drain(pool, 4096)] == [65, 35]
@@ -113,19 +111,19 @@ def test_a_round_is_limited_in_messages_and_in_bytes() -> None:
     assert [len(taken) for taken in drain(pool, 4)] == [4, 4, 2]
 
 
-def test_one_busy_session_does_not_starve_the_others() -> None:
+def test_one_busy_session_does_not_starve_the_others():
     pool = Gathering()
     pool.offer([msg("a", seq, seq) for seq in range(1, 101)] + [msg("b", 1, 500), msg("c", 1, 600)], SessionTable())
     assert {message.session for message in pool.take(9)} == {"a", "b", "c"}
 
 
-def test_rule_67_a_session_without_room_in_a_round_comes_first_in_the_next() -> None:
+def test_rule_67_a_session_without_room_in_a_round_comes_first_in_the_next():
     pool = Gathering()
     pool.offer([msg(session, seq, seq) for session in "abcd" for seq in range(1, 9)], SessionTable())
     assert [{message.session for message in pool.take(2)} for _ in range(4)] == [{"a", "b"}, {"c", "d"}] * 2
 
 
-def test_the_messages_of_each_node_are_counted() -> None:
+def test_the_messages_of_each_node_are_counted():
     pool = Gathering()
     pool.offer([msg("a", 1, 1, 0), msg("b", 1, 1, 2), msg("b", 2, 2, 2)], SessionTable())
     assert pool.nodes == {0: 1, 2: 2}
@@ -153,20 +151,20 @@ def second(last: Log, **changes: object) -> Round:
         ({"offset": 7}, No.OFFSET),
     ],
 )
-def test_a_follower_votes_yes_only_for_a_valid_round(changes: dict[str, object], reason: No) -> None:
+def test_a_follower_votes_yes_only_for_a_valid_round(changes, reason):
     log = log_of(chain((1, [msg("a", 1)])))
     assert check_round(second(log, **changes), log.last, log.sessions) is reason
 
 
 @pytest.mark.parametrize("messages", [[msg("a", 1)], [msg("a", 3)], [msg("b", 2)]], ids=["double", "gap", "new gap"])
-def test_rule_36_a_session_that_does_not_continue_gets_no_vote(messages: list[Message]) -> None:
+def test_rule_36_a_session_that_does_not_continue_gets_no_vote(messages):
     log = log_of(chain((1, [msg("a", 1)])))
     round_ = build_round(log.last, 1, Policy.TURNS, messages)
     assert check_round(round_, log.last, log.sessions) is No.SESSION
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 2), st.sampled_from("ab")), max_size=6))
-def test_rule_50_messages_are_sorted_by_the_whole_key(keys: list[tuple[int, int, str]]) -> None:
+def test_rule_50_messages_are_sorted_by_the_whole_key(keys):
     seqs = {"a": 0, "b": 0}
     messages = []
     for time, node, session in keys:
@@ -182,7 +180,7 @@ def test_rule_50_messages_are_sorted_by_the_whole_key(keys: list[tuple[int, int,
 
 
 @given(streams(), st.sampled_from(Policy))
-def test_turns_cover_a_round_byte_by_byte(messages: list[Message], policy: Policy) -> None:
+def test_turns_cover_a_round_byte_by_byte(messages, policy):
     before = chain((1, [msg("z", 1)]))[0]
     round_ = build_round(before, 1, policy, sorted(messages))
     turns = turns_of(round_)
@@ -198,17 +196,17 @@ def test_turns_cover_a_round_byte_by_byte(messages: list[Message], policy: Polic
         assert [(turn.writer, turn.last - turn.first) for turn in turns] == runs
 
 
-def test_the_last_turn_writes_the_separator() -> None:
+def test_the_last_turn_writes_the_separator():
     round_ = chain((1, [msg("a", 1, 1, 0), msg("b", 1, 2, 1)]))[0]
     first, last = turns_of(round_)
     assert turn_bytes(round_, first.start, first.end) == msg("a", 1, 1, 0).block
     assert turn_bytes(round_, last.start, last.end) == msg("b", 1, 2, 1).block + SEPARATOR
 
 
-def test_a_noop_has_no_turns() -> None:
+def test_a_noop_has_no_turns():
     assert turns_of(chain((1, []))[0]) == ()
 
 
-def test_the_summary_has_the_count_and_the_earliest_time() -> None:
+def test_the_summary_has_the_count_and_the_earliest_time():
     round_ = chain((1, [msg("a", 1, 7, 2), msg("a", 2, 9, 2), msg("b", 1, 8, 0)]))[0]
     assert summary(round_) == {"0": [1, 8], "2": [2, 7]}

@@ -1,7 +1,5 @@
 """Recorded runs: names, order, markers, selection by name, and pruning."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -27,7 +25,7 @@ def made(place: Path, at: datetime, **more: Any) -> Run:
     return store.write_run(replace(Run(store.make(place, at), "lab", "local", 3, 3, at, at + HOUR, at + HOUR), **more))
 
 
-def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path: Path) -> None:
+def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path):
     from_afar = NOON.astimezone(datetime.strptime("+0530", "%z").tzinfo)
     names = [store.make(tmp_path / "runs", from_afar).name for _ in range(11)]
     assert names[:2] == ["2026-11-24T12-00-00Z", "2026-11-24T12-00-00Z-2"]
@@ -36,7 +34,7 @@ def test_a_run_is_named_after_its_utc_time_with_a_number_if_taken(tmp_path: Path
     assert not any(map(store.is_name, ["latest", "2026-11-24", "2026-11-24T12-00-00Z-", "x2026-11-24T12-00-00Z", "../x"]))
 
 
-def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(tmp_path: Path) -> None:
+def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(tmp_path):
     written = [made(tmp_path, NOON) for _ in range(11)]
     earlier = made(tmp_path, NOON - HOUR, messages=12, missing=("a thing",), histories={"a.jsonl": 7}, size=99, continues="x")
     assert store.all_runs(tmp_path) == [earlier, *written]
@@ -47,13 +45,13 @@ NO_MARKERS = ["", "{", "[]", "null", '{"votesync": "run"}', '{"votesync": "ruin"
 
 
 @pytest.mark.parametrize("marker", [*NO_MARKERS, json.dumps(NO_TIME)], ids=lambda text: text[:20])
-def test_a_directory_without_a_valid_marker_is_not_a_run(tmp_path: Path, marker: str) -> None:
+def test_a_directory_without_a_valid_marker_is_not_a_run(tmp_path, marker):
     path = store.make(tmp_path, NOON)
     (path / store.MARKER).write_text(marker)
     assert store.all_runs(tmp_path) == []
 
 
-def test_links_are_not_runs(tmp_path: Path) -> None:
+def test_links_are_not_runs(tmp_path):
     elsewhere = made(tmp_path / "elsewhere", NOON)
     place = tmp_path / "runs"
     place.mkdir()
@@ -74,11 +72,11 @@ def test_links_are_not_runs(tmp_path: Path) -> None:
         ({"gathering": True}, "half"),
     ],
 )
-def test_the_state_of_a_run(tmp_path: Path, more: dict[str, Any], state: str) -> None:
+def test_the_state_of_a_run(tmp_path, more, state):
     assert made(tmp_path, NOON, **more).state == state
 
 
-def test_a_project_sees_only_its_own_open_runs(tmp_path: Path) -> None:
+def test_a_project_sees_only_its_own_open_runs(tmp_path):
     project = ComposeProject("lab", tmp_path, tmp_path / "compose.yml", ())
     mine = made(project.state_dir / store.RUNS, NOON, ended=None)
     made(mine.path.parent, NOON, project="other", ended=None)
@@ -86,7 +84,7 @@ def test_a_project_sees_only_its_own_open_runs(tmp_path: Path) -> None:
     assert store.current(project) == mine
 
 
-def test_latest_is_a_relative_link_and_optional(tmp_path: Path) -> None:
+def test_latest_is_a_relative_link_and_optional(tmp_path):
     made(tmp_path, NOON)
     newest = made(tmp_path, NOON + HOUR)
     assert store.latest(tmp_path) == newest, "there is no link yet"
@@ -97,7 +95,7 @@ def test_latest_is_a_relative_link_and_optional(tmp_path: Path) -> None:
     assert latest.path == moved / newest.name
 
 
-def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp_path: Path) -> None:
+def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp_path):
     other = made(tmp_path / "other", NOON + HOUR)
     place = tmp_path / "runs"
     mine = made(place, NOON)
@@ -109,7 +107,7 @@ def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp
     assert (place / "latest").read_text() == "notes"
 
 
-def test_a_prefix_selects_one_run_or_is_rejected_with_the_candidates(tmp_path: Path) -> None:
+def test_a_prefix_selects_one_run_or_is_rejected_with_the_candidates(tmp_path):
     first, second, third = made(tmp_path, NOON), made(tmp_path, NOON), made(tmp_path, NOON + 24 * HOUR)
     assert store.find_run("latest", tmp_path) == third
     assert store.find_run(first.name, tmp_path) == first, "though it is the beginning of the second one's name too"
@@ -126,7 +124,7 @@ def test_a_prefix_selects_one_run_or_is_rejected_with_the_candidates(tmp_path: P
         store.find_run("latest", tmp_path / "nowhere")
 
 
-def test_verify_and_chaos_keep_each_others_verdicts_and_store_no_paths(tmp_path: Path) -> None:
+def test_verify_and_chaos_keep_each_others_verdicts_and_store_no_paths(tmp_path):
     run = made(tmp_path, NOON)
     assert store.verdict_of(run.path) == {}
     store.note_verdict(
@@ -152,7 +150,7 @@ def chain(place: Path, **last: Any) -> tuple[list[Run], Run]:
     return earlier, made(place, NOON + 3 * HOUR, **{"ended": None, "continues": earlier[-1].name, "begins_at": 300} | last)
 
 
-def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path: Path) -> None:
+def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path):
     earlier, last = chain(tmp_path)
     assert store.before(last) == earlier
     (earlier[1].path / store.VOTES / "cluster_sync_2.log").unlink()
@@ -163,7 +161,7 @@ def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path: 
     "change",
     [{"final": False}, {"size": 299}, {"cut_logs": ("cluster_sync_1",)}, {"kept": None}, {"gathering": True}, {"nodes": 3}],
 )
-def test_a_run_that_may_be_incomplete_ends_the_chain(tmp_path: Path, change: dict[str, Any]) -> None:
+def test_a_run_that_may_be_incomplete_ends_the_chain(tmp_path, change):
     earlier, last = chain(tmp_path)
     store.write_run(replace(earlier[-1], **change))
     assert store.before(last) == []
@@ -171,7 +169,7 @@ def test_a_run_that_may_be_incomplete_ends_the_chain(tmp_path: Path, change: dic
     assert len(store.before(last)) == 3
 
 
-def test_an_incomplete_run_of_an_older_version_may_lack_any_log(tmp_path: Path) -> None:
+def test_an_incomplete_run_of_an_older_version_may_lack_any_log(tmp_path):
     earlier, last = chain(tmp_path)
     marker = earlier[-1].path / store.MARKER
     data = json.loads(marker.read_text())
@@ -183,11 +181,11 @@ def test_an_incomplete_run_of_an_older_version_may_lack_any_log(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("name", ["", "../elsewhere", "2026-01-01T00-00-00Z"])
-def test_a_broken_chain_of_runs_ends(tmp_path: Path, name: str) -> None:
+def test_a_broken_chain_of_runs_ends(tmp_path, name):
     assert store.before(chain(tmp_path, continues=name)[1]) == []
 
 
-def test_a_circular_chain_of_runs_ends(tmp_path: Path) -> None:
+def test_a_circular_chain_of_runs_ends(tmp_path):
     earlier, last = chain(tmp_path)
     store.write_run(replace(earlier[0], continues=earlier[2].name, begins_at=300))
     assert len(store.before(last)) == 3
@@ -200,7 +198,7 @@ def names(candidates: tuple[PruneCandidate, ...]) -> list[str]:
     return [choice.run.name for choice in candidates if choice.goes]
 
 
-def test_prune_keeps_the_newest_runs_and_always_the_latest(tmp_path: Path) -> None:
+def test_prune_keeps_the_newest_runs_and_always_the_latest(tmp_path):
     some = [made(tmp_path, NOON + number * HOUR) for number in range(4)]
     assert names(choose(tmp_path, NOON, keep=2, older_than=None, even_latest=False)) == [run.name for run in some[:2]]
     (last,) = (choice for choice in choose(tmp_path, NOON, keep=0, older_than=None, even_latest=False) if not choice.goes)
@@ -209,7 +207,7 @@ def test_prune_keeps_the_newest_runs_and_always_the_latest(tmp_path: Path) -> No
     assert len(names(choose(tmp_path, NOON, keep=0, older_than=None, even_latest=True))) == 4
 
 
-def test_age_counts_from_the_end_of_a_run_and_both_limits_apply(tmp_path: Path) -> None:
+def test_age_counts_from_the_end_of_a_run_and_both_limits_apply(tmp_path):
     some = [made(tmp_path, NOON + number * HOUR) for number in range(4)]  # each ends an hour after it began
     late = NOON + 3 * HOUR
     assert names(choose(tmp_path, late, keep=None, older_than=age_of("1h"), even_latest=False)) == [some[0].name]
@@ -217,7 +215,7 @@ def test_age_counts_from_the_end_of_a_run_and_both_limits_apply(tmp_path: Path) 
     assert names(choose(tmp_path, late, keep=3, older_than=age_of("30m"), even_latest=False)) == [some[0].name]
 
 
-def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path: Path) -> None:
+def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path):
     made(tmp_path, NOON, ended=None)
     strange = made(tmp_path, NOON)
     (strange.path / "my notes").write_text("do not lose this")
@@ -233,7 +231,7 @@ def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path: Path) -> No
     assert len(store.all_runs(tmp_path)) == 3
 
 
-def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) -> None:
+def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path):
     place, precious = tmp_path / "runs", tmp_path / "precious"
     (precious / "deep").mkdir(parents=True)
     (precious / "deep" / "file").write_text("here")
@@ -252,7 +250,7 @@ def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path: Path) 
     assert (precious / "deep" / "file").read_text() == "here"
 
 
-def test_a_run_that_changed_since_it_was_selected_is_not_removed(tmp_path: Path) -> None:
+def test_a_run_that_changed_since_it_was_selected_is_not_removed(tmp_path):
     old = made(tmp_path, NOON)
     made(tmp_path, NOON + HOUR)
     candidates = choose(tmp_path, NOON, keep=1, older_than=None, even_latest=False)
@@ -264,12 +262,12 @@ def test_a_run_that_changed_since_it_was_selected_is_not_removed(tmp_path: Path)
 @pytest.mark.parametrize(
     ("text", "seconds"), [("90s", 90), ("30m", 1800), ("12h", 43_200), ("7d", 604_800), ("2w", 1_209_600), ("1", 86_400)]
 )
-def test_valid_ages(text: str, seconds: int) -> None:
+def test_valid_ages(text, seconds):
     assert age_of(text).total_seconds() == seconds
 
 
 @pytest.mark.parametrize("text", ["", "d", "-1d", "7 d", "1y", "1e3d", "9999999d"])
-def test_an_invalid_age_is_rejected(text: str) -> None:
+def test_an_invalid_age_is_rejected(text):
     with pytest.raises(UsageError, match="--older-than"):
         age_of(text)
 
@@ -277,7 +275,7 @@ def test_an_invalid_age_is_rejected(text: str) -> None:
 # --- telling ---
 
 
-def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path: Path) -> None:
+def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path):
     made(tmp_path, NOON, missing=("output.txt",), messages=1234)
     newest = made(tmp_path, NOON + HOUR)
     listing = run_listing(str(tmp_path), [Listed.of(run, newest) for run in store.all_runs(tmp_path)])
@@ -306,5 +304,5 @@ def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path: Path) -> None:
         (5_000_000_000_000, "5000 GB"),
     ],
 )
-def test_sizes(size: int, text: str) -> None:
+def test_sizes(size, text):
     assert size_text(size) == text

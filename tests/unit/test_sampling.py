@@ -1,7 +1,5 @@
 """Sampling: all lines of a round are kept or dropped together, and the share follows the rate."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -21,7 +19,7 @@ def hurry(sampler: Sampler, rounds: int, start: float = 0.0) -> None:
     sampler.look(start + 1.0)
 
 
-def test_nothing_is_sampled_at_a_low_rate() -> None:
+def test_nothing_is_sampled_at_a_low_rate():
     sampler = Sampler()
     hurry(sampler, 199)
     assert sampler.every == 1
@@ -29,11 +27,11 @@ def test_nothing_is_sampled_at_a_low_rate() -> None:
 
 
 @pytest.mark.parametrize(("rate", "every"), [(10, 1), (40, 1), (80, 2), (201, 10), (1000, 50), (5000, 200), (0, 1)])
-def test_the_sampled_rate_stays_readable(rate: float, every: int) -> None:
+def test_the_sampled_rate_stays_readable(rate, every):
     assert sampling_interval(rate) == every
 
 
-def test_sampling_starts_at_a_high_rate_and_stops_at_a_low_one() -> None:
+def test_sampling_starts_at_a_high_rate_and_stops_at_a_low_one():
     sampler = Sampler()
     hurry(sampler, 2000)
     assert sampler.every == 50
@@ -45,7 +43,7 @@ def test_sampling_starts_at_a_high_rate_and_stops_at_a_low_one() -> None:
 
 
 @given(st.integers(1, 100), st.integers(0, 400), st.integers(0, 8))
-def test_a_vote_on_several_rounds_is_kept_if_one_of_them_is(first: int, beyond: int, length: int) -> None:
+def test_a_vote_on_several_rounds_is_kept_if_one_of_them_is(first, beyond, length):
     sampler = Sampler()
     hurry(sampler, 2000)
     begin = sampler.highest + beyond + first
@@ -53,7 +51,7 @@ def test_a_vote_on_several_rounds_is_kept_if_one_of_them_is(first: int, beyond: 
     assert sampler.wants(line("vote", begin + length, first=begin)) == shown
 
 
-def test_all_events_of_a_round_are_kept_or_dropped_together() -> None:
+def test_all_events_of_a_round_are_kept_or_dropped_together():
     sampler = Sampler()
     hurry(sampler, 3000)
     for index in range(sampler.highest + 1, sampler.highest + 300):
@@ -61,7 +59,7 @@ def test_all_events_of_a_round_are_kept_or_dropped_together() -> None:
         assert kept == {index % sampler.every == 0}
 
 
-def test_a_new_sampling_rate_applies_from_the_next_round() -> None:
+def test_a_new_sampling_rate_applies_from_the_next_round():
     sampler = Sampler()
     hurry(sampler, 1000)
     old = sampler.highest
@@ -73,7 +71,7 @@ def test_a_new_sampling_rate_applies_from_the_next_round() -> None:
     st.sampled_from([0, 80, 200, 400, 800, 2000, 4000, 8000]),
     st.lists(st.tuples(st.sampled_from(["ballot", "vote", "written", "leader"]), st.integers(1, 900), st.integers(0, 8))),
 )
-def test_the_sieve_keeps_what_is_wanted(rate: int, events: list[tuple[str, int, int]]) -> None:
+def test_the_sieve_keeps_what_is_wanted(rate, events):
     sampler = Sampler(above=40)
     hurry(sampler, rate)
     hurry(sampler, rate, start=1.0)
@@ -86,7 +84,7 @@ def test_the_sieve_keeps_what_is_wanted(rate: int, events: list[tuple[str, int, 
     assert list(filter(sampler.wants, left)) == list(filter(sampler.wants, lines))
 
 
-def test_the_sieve_removes_nearly_everything_else_and_still_measures_the_rate() -> None:
+def test_the_sieve_removes_nearly_everything_else_and_still_measures_the_rate():
     sampler = Sampler()
     hurry(sampler, 2000)
     hurry(sampler, 2000, start=1.0)
@@ -97,7 +95,7 @@ def test_the_sieve_removes_nearly_everything_else_and_still_measures_the_rate() 
     assert sampler.rate == 2000
 
 
-def test_events_between_rounds_are_never_dropped() -> None:
+def test_events_between_rounds_are_never_dropped():
     sampler = Sampler(floor=100)
     hurry(sampler, 5000)
     assert sampler.wants(line("timeout", 7))
@@ -105,7 +103,7 @@ def test_events_between_rounds_are_never_dropped() -> None:
     assert sampler.wants("Traceback (most recent call last):")
 
 
-def test_old_rounds_are_omitted() -> None:
+def test_old_rounds_are_omitted():
     sampler = Sampler(floor=100)
     assert not sampler.wants(line("written", 100))
     assert sampler.wants(line("written", 101))

@@ -1,7 +1,5 @@
 """The session table follows the log in both directions, with little memory (rules 34 to 36 and 65)."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 from hypothesis import given
@@ -31,12 +29,12 @@ def contents(table: SessionTable) -> tuple[int, dict[str, int]]:
     return len(table), {name: table.last(name) for name in NAMES}
 
 
-def test_an_unknown_session_has_no_last_number() -> None:
+def test_an_unknown_session_has_no_last_number():
     table = SessionTable()
     assert (table.last("a"), table.last_in("a", 9), table.round_of("a", 1), len(table)) == (0, 0, 0, 0)
 
 
-def test_rule_36_a_round_continues_each_session_without_a_gap_or_a_duplicate() -> None:
+def test_rule_36_a_round_continues_each_session_without_a_gap_or_a_duplicate():
     first, second = chain((1, [msg("a", 1), msg("b", 1)]), (1, [msg("a", 2, 2), msg("a", 3, 3)]))
     gap, double = chain((1, [msg("a", 2)]))[0], first
     table = SessionTable()
@@ -51,7 +49,7 @@ def test_rule_36_a_round_continues_each_session_without_a_gap_or_a_duplicate() -
 
 
 @given(st.lists(st.lists(st.sampled_from(NAMES), max_size=5), max_size=25), st.integers(1, 4), st.data())
-def test_rule_34_reverting_restores_the_earlier_table(shape: list[list[str]], active: int, data: st.DataObject) -> None:
+def test_rule_34_reverting_restores_the_earlier_table(shape, active, data):
     rounds = rounds_of(shape)
     final = data.draw(st.integers(0, len(rounds)))
     keep = data.draw(st.integers(final, len(rounds)))
@@ -69,9 +67,7 @@ def test_rule_34_reverting_restores_the_earlier_table(shape: list[list[str]], ac
 
 
 @given(st.lists(st.lists(st.sampled_from(NAMES), max_size=5), max_size=60), st.integers(1, 8))
-def test_rule_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_that_does_not(
-    shape: list[list[str]], active: int
-) -> None:
+def test_rule_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_that_does_not(shape, active):
     rounds = rounds_of(shape)
     table, plain = SessionTable(active, marks=1), SessionTable()
     for round_ in rounds:
@@ -88,7 +84,7 @@ def test_rule_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_th
         assert table.round_of(name, plain.last(name)) == plain.round_of(name, plain.last(name))
 
 
-def test_rule_65_idle_sessions_take_few_bytes_each() -> None:
+def test_rule_65_idle_sessions_take_few_bytes_each():
     count, idle = 100_000, IdleSessions()
     tracemalloc.start()
     for number in range(count):
@@ -101,7 +97,7 @@ def test_rule_65_idle_sessions_take_few_bytes_each() -> None:
     assert not idle.row("session-100000")
 
 
-def test_rule_65_only_sessions_that_were_active_lately_are_held_as_objects() -> None:
+def test_rule_65_only_sessions_that_were_active_lately_are_held_as_objects():
     table = SessionTable(active=8)
     for round_ in rounds_of([[f"s{number}"] for number in range(200)]):
         table.apply(round_)
@@ -110,7 +106,7 @@ def test_rule_65_only_sessions_that_were_active_lately_are_held_as_objects() -> 
     assert len(table._active) + len(table._fading) <= 2 * 8
 
 
-def test_rule_65_the_marks_of_busy_sessions_are_bounded_together() -> None:
+def test_rule_65_the_marks_of_busy_sessions_are_bounded_together():
     table = SessionTable(marks=4096)
     names = [f"s{number}" for number in range(64)]
     for seq in range(1, 301):

@@ -1,7 +1,5 @@
 """`top` and `who`: statistics, merged status of the nodes, and output."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from datetime import UTC
@@ -68,7 +66,7 @@ def who(nodes: tuple[NodeStatus, ...], meter: Meter) -> Answer:
     return who_writes(board("demo", nodes, meter, EPOCH))
 
 
-def test_rates_cover_the_last_seconds() -> None:
+def test_rates_cover_the_last_seconds():
     meter = Meter()
     meter.take([a_round(index, EPOCH + index) for index in range(30)])
     rounds, messages = rates(meter, EPOCH + 29)
@@ -77,13 +75,13 @@ def test_rates_cover_the_last_seconds() -> None:
     assert rates(meter, EPOCH + 100) == (0, 0)
 
 
-def test_a_sampled_round_counts_for_the_ones_it_represents() -> None:
+def test_a_sampled_round_counts_for_the_ones_it_represents():
     meter = Meter()
     meter.take([a_round(50, EPOCH), a_round(100, EPOCH)], every=50)
     assert rates(meter, EPOCH) == (100 / WINDOW, 300 / WINDOW)
 
 
-def test_latencies_and_their_history() -> None:
+def test_latencies_and_their_history():
     meter = Meter()
     meter.take([a_round(1, EPOCH, 900), a_round(2, EPOCH + 0.5, 300), a_round(3, EPOCH + 2, 500)])
     assert board("demo", (), meter, EPOCH + 2).quorum == (3, 500, 900, 900)
@@ -92,7 +90,7 @@ def test_latencies_and_their_history() -> None:
     assert history[-3:] == (900, 0, 500)
 
 
-def test_missing_votes_are_counted_per_leader() -> None:
+def test_missing_votes_are_counted_per_leader():
     meter = Meter()
     meter.take([a_round(1, EPOCH, n0="yes", n1="silent", n2="no"), a_round(2, EPOCH, n0="yes", n1="silent", n2="late")])
     assert meter.missed() == {(0, 1): 2, (0, 2): 1}
@@ -100,25 +98,25 @@ def test_missing_votes_are_counted_per_leader() -> None:
     assert meter.missed() == {}
 
 
-def test_a_replaced_round_does_not_count() -> None:
+def test_a_replaced_round_does_not_count():
     meter = Meter()
     meter.take([replace(a_round(1, EPOCH), state="replaced")])
     assert rates(meter, EPOCH) == (0, 0)
 
 
-def test_the_leader_is_the_healthy_one_of_the_highest_term() -> None:
+def test_the_leader_is_the_healthy_one_of_the_highest_term():
     nodes = (leads(0, term=2), leads(1, term=3), leads(2, term=4, healthy=False))
     joined = board("demo", nodes, Meter(), EPOCH)
     assert (joined.leader, joined.term) == (1, 3)
     assert who((status(0), status(1), status(2)), Meter()).rows[0]["leader"] is None
 
 
-def test_lag_is_reported_by_the_leader() -> None:
+def test_lag_is_reported_by_the_leader():
     joined = a_board()
     assert [node.lag for node in joined.nodes] == [0, 0, 17]
 
 
-def test_the_lag_of_a_node_without_contact_to_the_leader_is_unknown() -> None:
+def test_the_lag_of_a_node_without_contact_to_the_leader_is_unknown():
     peers = {"2": {"connected": False, "match": 0, "lag": 41}}
     joined = board("demo", (status(0), leads(peers=peers), DOWN), Meter(), EPOCH)
     assert joined.nodes[2].lag is None
@@ -138,7 +136,7 @@ def picture(shown: Board, width: int = 100, height: int = 40) -> list[str]:
     return lines(shown, Console(file=io.StringIO(), width=width, color_system=None), height, UTC)
 
 
-def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links() -> None:
+def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links():
     shown = picture(partitioned())
     assert [line for line in shown if line.startswith("fault")] == ["fault: partition 0 / 1,2"]
     assert shown[-1] == "22:13:20 nodes 0, 1 and 2: fault partition 0 / 1,2"
@@ -146,27 +144,27 @@ def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links() -> None:
     assert [line.partition(" to ")[2] for line in shown[start : start + 3]] == ["1,2", "0,2", "0"]
 
 
-def test_the_last_writer_is_shown_if_no_node_is_writing() -> None:
+def test_the_last_writer_is_shown_if_no_node_is_writing():
     still = replace(a_board(), turn=None)
     assert "writer: none (idle); round 8 was written by 0→1" in picture(still)
     assert any(line.startswith("writer: none (no node leads a majority)") for line in picture(replace(still, leader=None)))
 
 
-def test_the_exit_code_shows_whether_a_majority_is_healthy() -> None:
+def test_the_exit_code_shows_whether_a_majority_is_healthy():
     assert a_board().exit_code == 0
     assert board("demo", (leads(), DOWN, DOWN), Meter(), EPOCH).exit_code == 1
     assert who((status(0), leads()), Meter()).exit_code == 0
     assert who((DOWN,), Meter()).exit_code == 1
 
 
-def test_who_shows_that_no_node_is_writing() -> None:
+def test_who_shows_that_no_node_is_writing():
     idle = text_of(who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), Meter()).page)
     assert "everything that was decided is in the file" in idle
     assert "No messages are waiting" in idle
     assert text_of(who((DOWN,), Meter()).page).startswith("No node may write")
 
 
-def test_who_shows_the_last_writer_if_no_node_is_writing() -> None:
+def test_who_shows_the_last_writer_if_no_node_is_writing():
     meter = Meter()
     meter.take([replace(a_round(7, EPOCH), turns=(TurnView(2, 1, 0, 10), TurnView(0, 1, 10, 20)))])
     answer = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
@@ -175,7 +173,7 @@ def test_who_shows_the_last_writer_if_no_node_is_writing() -> None:
     assert row["last_written"] == {"round": 7, "writers": [2, 0]}
 
 
-def test_who_and_top_as_json() -> None:
+def test_who_and_top_as_json():
     (shown,) = a_board().to_json()
     assert shown["holder"] == {"round": 41, "turn": 2, "writer": 0, "attempt": 1}
     assert shown["waiting"] == [2, 1]
@@ -192,12 +190,12 @@ def test_the_output_fits_and_matches_its_snapshot():
     snapshot.check_view("top", lambda width: "\n".join(picture(a_board(), width)) + "\n")
 
 
-def test_old_rounds_are_omitted_on_a_small_screen() -> None:
+def test_old_rounds_are_omitted_on_a_small_screen():
     assert len(picture(a_board(), height=14)) < len(picture(a_board(), height=60))
 
 
 @pytest.mark.parametrize(("nodes", "height"), [(3, 24), (5, 24), (7, 24)])
-def test_the_last_events_are_visible_on_80_by_24(nodes: int, height: int) -> None:
+def test_the_last_events_are_visible_on_80_by_24(nodes, height):
     maker = LogMaker(nodes)
     maker.elect(1)
     maker.burst(3)
@@ -211,11 +209,11 @@ def test_the_last_events_are_visible_on_80_by_24(nodes: int, height: int) -> Non
     assert any(line.startswith(" round  term") for line in shown)
 
 
-def test_the_plain_output_matches_its_snapshot() -> None:
+def test_the_plain_output_matches_its_snapshot():
     snapshot.check("top_plain", "\n".join(spoken(a_board(), UTC)) + "\n")
 
 
-def test_plain_prints_only_changes() -> None:
+def test_plain_prints_only_changes():
     before = a_board()
     assert list(board_changes(before, before, UTC)) == []
     healthy = tuple(replace(node, healthy=True, why="") for node in before.nodes)

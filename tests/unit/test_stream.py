@@ -1,7 +1,5 @@
 """The stream of votes: the content of each round, whatever happened to it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -15,7 +13,7 @@ from votesync_cli.votes.stream import Selection
 # --- what one round tells ---
 
 
-def test_a_round_has_its_messages_votes_turns_and_bytes() -> None:
+def test_a_round_has_its_messages_votes_turns_and_bytes():
     maker = formed()
     made = maker.make()
     maker.ballot(made)
@@ -33,7 +31,7 @@ def test_a_round_has_its_messages_votes_turns_and_bytes() -> None:
     assert (view.attempts, view.stalls) == (1, 0)
 
 
-def test_a_vote_after_the_decision_is_late() -> None:
+def test_a_vote_after_the_decision_is_late():
     maker = formed()
     maker.burst()
     (view,) = rounds(read(maker))
@@ -41,7 +39,7 @@ def test_a_vote_after_the_decision_is_late() -> None:
     assert view.votes[4].us == 2500
 
 
-def test_a_vote_after_the_write_is_late_according_to_the_voters_log() -> None:
+def test_a_vote_after_the_write_is_late_according_to_the_voters_log():
     maker = formed(3)
     made = maker.make()
     maker.ballot(made)
@@ -53,7 +51,7 @@ def test_a_vote_after_the_write_is_late_according_to_the_voters_log() -> None:
     assert first.votes[2].us is None
 
 
-def test_a_turn_that_stalls_is_written_by_the_leader() -> None:
+def test_a_turn_that_stalls_is_written_by_the_leader():
     maker = formed()
     while True:
         made = maker.make()
@@ -71,7 +69,7 @@ def test_a_turn_that_stalls_is_written_by_the_leader() -> None:
     assert labels(items).index("timeout@0") < labels(items).index(f"r{made.index}:written")
 
 
-def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next() -> None:
+def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next():
     maker = formed()
     maker.burst()
     maker.die_half_way(decided=True)
@@ -88,7 +86,7 @@ def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next() -> Non
     assert order.index("r3:written") < order.index("r5:written")
 
 
-def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs() -> None:
+def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs():
     maker = formed()
     maker.die_half_way(decided=False)
     maker.elect(1)
@@ -98,7 +96,7 @@ def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs() -> No
     assert [first.votes[node].kind for node in range(5)] == ["yes"] * 5
 
 
-def test_an_unlogged_ballot_is_known_from_its_votes() -> None:
+def test_an_unlogged_ballot_is_known_from_its_votes():
     maker = formed()
     maker.burst()
     maker.die_half_way(decided=False, logged=False)
@@ -110,7 +108,7 @@ def test_an_unlogged_ballot_is_known_from_its_votes() -> None:
     assert [node for node, vote in views[1].votes.items() if vote.kind == "yes"] == [1, 2, 3, 4]
 
 
-def test_a_round_proposed_again_in_a_higher_term_shows_both() -> None:
+def test_a_round_proposed_again_in_a_higher_term_shows_both():
     maker = formed()
     maker.burst()
     maker.propose_in_vain(3)
@@ -123,7 +121,7 @@ def test_a_round_proposed_again_in_a_higher_term_shows_both() -> None:
     assert views[2].turns == ()
 
 
-def test_an_unfinished_round_is_shown_at_the_end() -> None:
+def test_an_unfinished_round_is_shown_at_the_end():
     maker = formed()
     maker.burst()
     maker.die_half_way(decided=True)
@@ -133,7 +131,7 @@ def test_an_unfinished_round_is_shown_at_the_end() -> None:
     assert [view.state for view in rounds(read(vain))] == ["open"]
 
 
-def test_a_node_that_catches_up_was_silent_on_the_missed_rounds() -> None:
+def test_a_node_that_catches_up_was_silent_on_the_missed_rounds():
     maker = formed()
     maker.kill(4)
     maker.burst(5)
@@ -146,7 +144,7 @@ def test_a_node_that_catches_up_was_silent_on_the_missed_rounds() -> None:
     assert order.index("r6:written") < len(order) - 1 - order[::-1].index("start@4") < order.index("r7:written")
 
 
-def test_a_round_as_json_is_complete() -> None:
+def test_a_round_as_json_is_complete():
     maker = formed(3)
     maker.burst()
     shown = rounds(read(maker))[0].to_json()
@@ -172,7 +170,7 @@ def test_a_round_as_json_is_complete() -> None:
         {"event": "start", "nodes": "5", "term": "1"},
     ],
 )
-def test_a_line_with_invalid_fields_is_skipped(broken: dict[str, object]) -> None:
+def test_a_line_with_invalid_fields_is_skipped(broken):
     maker = formed(3)
     maker.burst()
     events = [{"ts": EPOCH, "node": 1, **broken}, *maker.merged()]
@@ -183,7 +181,7 @@ def test_a_line_with_invalid_fields_is_skipped(broken: dict[str, object]) -> Non
 # --- selection ---
 
 
-def test_a_selection_keeps_the_named_events() -> None:
+def test_a_selection_keeps_the_named_events():
     maker = formed(3)
     maker.burst()
     maker.kill(2)
@@ -199,7 +197,7 @@ def test_a_selection_keeps_the_named_events() -> None:
 # --- the documentation ---
 
 
-def test_the_documentation_names_every_event_and_every_field() -> None:
+def test_the_documentation_names_every_event_and_every_field():
     text = (Path(__file__).parents[2] / "docs" / "VOTELOG.md").read_text("utf-8")
     for event, fields in EVENTS.items():
         missing = [name for name in (event, *fields) if f"`{name}`" not in text]

@@ -1,7 +1,5 @@
 """The order of the stream follows the logs, not clocks or arrival; what is held back, and for how long."""
 
-from __future__ import annotations
-
 from random import Random
 
 from hypothesis import example, given, settings
@@ -20,7 +18,7 @@ def feed(stream: VoteStream, events, now: float = 0.0) -> None:
         stream.read(encode(event), now)
 
 
-def test_events_are_placed_between_rounds_regardless_of_clocks() -> None:
+def test_events_are_placed_between_rounds_regardless_of_clocks():
     maker = formed(5, skew=(0.0, 90.0, -90.0, 3600.0, 0.0))
     maker.burst(2)
     maker.kill(0)
@@ -34,7 +32,7 @@ def test_events_are_placed_between_rounds_regardless_of_clocks() -> None:
     assert max(lost) < labels(read(maker)).index("leader@1")
 
 
-def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock() -> None:
+def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock():
     maker = formed()
     maker.burst()
     maker.kill(0)
@@ -45,7 +43,7 @@ def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock() -> None:
     assert order.index("leader@1") < len(order) - 1 - order[::-1].index("start@0")
 
 
-def test_times_are_correct_although_the_leaders_clock_is_skewed() -> None:
+def test_times_are_correct_although_the_leaders_clock_is_skewed():
     skew = [0.0, 0.0, 0.0]
     maker = formed(3, skew=skew)
     skew[0] = 3600.0
@@ -99,9 +97,7 @@ STORIES = st.lists(
     order=st.randoms(use_true_random=False),
 )
 @example(story=[("vain", 2), ("elect", 0), ("refuse", 0), ("die", 0)], size=5, skew=[], order=Random(0))
-def test_any_interleaving_of_the_logs_gives_the_same_stream(
-    story: list[tuple[str, int]], size: int, skew: list[float], order: object
-) -> None:
+def test_any_interleaving_of_the_logs_gives_the_same_stream(story, size, skew, order):
     maker = formed(size, skew=skew)
     for action, node in story:
         act(maker, action, node)
@@ -129,7 +125,7 @@ def test_any_interleaving_of_the_logs_gives_the_same_stream(
         assert [event["ts"] for event in own] == [event["ts"] for event in logged], "a node's own order is kept"
 
 
-def test_the_stream_waits_for_a_dead_node_only_once() -> None:
+def test_the_stream_waits_for_a_dead_node_only_once():
     maker = formed(3)
     maker.burst()
     maker.kill(2)
@@ -144,7 +140,7 @@ def test_the_stream_waits_for_a_dead_node_only_once() -> None:
     assert [view.round for view in rounds(stream.take(now=11.0))] == [6]
 
 
-def test_an_event_of_an_idle_cluster_is_not_held_back() -> None:
+def test_an_event_of_an_idle_cluster_is_not_held_back():
     maker = formed(3)
     stream = VoteStream(range(3), hold_back=0.3)
     feed(stream, maker.merged(), now=1.0)
@@ -152,7 +148,7 @@ def test_an_event_of_an_idle_cluster_is_not_held_back() -> None:
     assert "leader@0" in labels(stream.take(now=1.3))
 
 
-def test_memory_is_bounded_if_a_log_never_arrives() -> None:
+def test_memory_is_bounded_if_a_log_never_arrives():
     maker = formed(3)
     maker.logs[2].clear()
     stream = VoteStream(range(3), most=50)
@@ -166,7 +162,7 @@ def test_memory_is_bounded_if_a_log_never_arrives() -> None:
     assert [view.round for view in rounds(out + stream.close())] == list(range(2, 202))
 
 
-def test_the_stream_does_not_wait_for_a_node_known_to_be_down() -> None:
+def test_the_stream_does_not_wait_for_a_node_known_to_be_down():
     maker = formed(3)
     maker.kill(2)
     maker.burst()
@@ -177,7 +173,7 @@ def test_the_stream_does_not_wait_for_a_node_known_to_be_down() -> None:
     assert [view.round for view in rounds(stream.take())] == [2]
 
 
-def test_a_recreated_cluster_starts_again_at_round_one() -> None:
+def test_a_recreated_cluster_starts_again_at_round_one():
     old, new = formed(3), formed(3, seed=2)
     old.burst(4)
     new.burst(2)
@@ -185,7 +181,7 @@ def test_a_recreated_cluster_starts_again_at_round_one() -> None:
     assert [view.round for view in rounds(out)] == [2, 3, 4, 5, 2, 3]
 
 
-def test_logs_that_start_late_show_no_round_without_its_proposal() -> None:
+def test_logs_that_start_late_show_no_round_without_its_proposal():
     maker = formed(3)
     maker.burst(3)
     events = maker.merged()

@@ -1,7 +1,5 @@
 """The seed's text protocol, without sockets: one message at a time, one reply per request, no duplicates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest
@@ -81,7 +79,7 @@ def keys(messages: list[Message]) -> list[tuple[str, int]]:
     return [(m.session, m.seq) for m in messages]
 
 
-def test_the_documented_message() -> None:
+def test_the_documented_message():
     desk = Desk()
     desk.say(seed(3))
     assert desk.replies == []
@@ -91,7 +89,7 @@ def test_the_documented_message() -> None:
     assert desk.submitted == [Message(368186, 1, "t1-ab-1", 1, block)]
 
 
-def test_each_connection_numbers_its_messages() -> None:
+def test_each_connection_numbers_its_messages():
     desk = Desk()
     for number in range(3):
         desk.say(seed(number))
@@ -100,7 +98,7 @@ def test_each_connection_numbers_its_messages() -> None:
     assert desk.replies == ["committed"] * 3
 
 
-def test_the_same_text_twice_is_two_messages() -> None:
+def test_the_same_text_twice_is_two_messages():
     desk = Desk()
     for _ in range(2):
         desk.say(seed(1))
@@ -109,7 +107,7 @@ def test_the_same_text_twice_is_two_messages() -> None:
 
 
 @pytest.mark.parametrize("trouble", ["leader", "room"])
-def test_a_message_that_cannot_be_accepted_gets_sleep(trouble: str) -> None:
+def test_a_message_that_cannot_be_accepted_gets_sleep(trouble):
     desk = Desk()
     setattr(desk, trouble, False)
     desk.say(seed(1))
@@ -121,7 +119,7 @@ def test_a_message_that_cannot_be_accepted_gets_sleep(trouble: str) -> None:
     assert keys(desk.submitted) == [("t1-ab-1", 1)]
 
 
-def test_promise_2_a_message_sent_again_after_sleep_keeps_its_number() -> None:
+def test_promise_2_a_message_sent_again_after_sleep_keeps_its_number():
     desk = Desk()
     desk.say(seed(1))
     desk.expire()
@@ -134,7 +132,7 @@ def test_promise_2_a_message_sent_again_after_sleep_keeps_its_number() -> None:
     assert keys(desk.submitted)[-1] == ("t1-ab-1", 2)
 
 
-def test_a_late_commit_is_not_sent_to_a_sleeping_client() -> None:
+def test_a_late_commit_is_not_sent_to_a_sleeping_client():
     desk = Desk()
     desk.say(seed(1))
     desk.expire()
@@ -147,7 +145,7 @@ def test_a_late_commit_is_not_sent_to_a_sleeping_client() -> None:
     assert keys(desk.submitted)[-1] == ("t1-ab-1", 2)
 
 
-def test_an_abandoned_message_does_not_block_later_ones() -> None:
+def test_an_abandoned_message_does_not_block_later_ones():
     desk = Desk()
     desk.say(seed(1))
     desk.expire()
@@ -159,7 +157,7 @@ def test_an_abandoned_message_does_not_block_later_ones() -> None:
     assert desk.replies == ["sleep", "committed"]
 
 
-def test_several_messages_in_one_segment_are_processed_in_order() -> None:
+def test_several_messages_in_one_segment_are_processed_in_order():
     desk = Desk()
     desk.say(seed(1) + seed(2) + b"\n" + seed(3) + b"\r\n")
     for count in (1, 2, 3):
@@ -170,7 +168,7 @@ def test_several_messages_in_one_segment_are_processed_in_order() -> None:
 
 
 @given(st.integers(1, 71))
-def test_a_split_message_is_reassembled(at: int) -> None:
+def test_a_split_message_is_reassembled(at):
     desk = Desk()
     data = seed(1)
     desk.say(data[:at])
@@ -181,7 +179,7 @@ def test_a_split_message_is_reassembled(at: int) -> None:
 
 
 @pytest.mark.parametrize("data", [b"client/id{2}/timestamp{1}/message{}", b"", b"\n"])
-def test_an_empty_message_is_ignored(data: bytes) -> None:
+def test_an_empty_message_is_ignored(data):
     desk = Desk()
     desk.say(data)
     assert (desk.replies, desk.submitted, desk.is_closed) == ([], [], False)
@@ -190,7 +188,7 @@ def test_an_empty_message_is_ignored(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("body", ["a}b", "{}", "}", "é {x} /message{y", "client/id{1}", " "])
-def test_the_body_is_written_unchanged(body: str) -> None:
+def test_the_body_is_written_unchanged(body):
     desk = Desk()
     desk.say(f"client/id{{2}}/timestamp{{5}}/message{{{body}}}".encode())
     assert desk.submitted[0].block == f"Container 1 \nMensagem: {body}\n".encode()
@@ -200,14 +198,14 @@ def test_the_body_is_written_unchanged(body: str) -> None:
     ("text", "time"),
     [("0", 0), ("638613.5", 638613), ("638613.", 638613), ("1e3", 1000), ("5.5e-05", 0), (str(MAX_TIME), MAX_TIME)],
 )
-def test_a_timestamp_may_be_a_decimal(text: str, time: int) -> None:
+def test_a_timestamp_may_be_a_decimal(text, time):
     assert read_time(text) == time
 
 
 @pytest.mark.parametrize(
     "text", ["", "nan", "inf", "-1", "+1", "1e99", "٣", "1_000", str(MAX_TIME + 1), "9" * 30, "0x1", " 1", "1e"]
 )
-def test_rule_50_an_invalid_timestamp_is_rejected(text: str) -> None:
+def test_rule_50_an_invalid_timestamp_is_rejected(text):
     with pytest.raises(ClientProtocolError):
         read_time(text)
 
@@ -223,7 +221,7 @@ def test_rule_50_an_invalid_timestamp_is_rejected(text: str) -> None:
         b"client/id{2}/timestamp{1}/message{" + b"x" * MAX_LINE,
     ],
 )
-def test_garbage_gets_one_error_line_and_closes_the_connection(data: bytes) -> None:
+def test_garbage_gets_one_error_line_and_closes_the_connection(data):
     desk = Desk()
     desk.say(data)
     assert desk.is_closed
@@ -233,7 +231,7 @@ def test_garbage_gets_one_error_line_and_closes_the_connection(data: bytes) -> N
 
 
 @given(st.binary(max_size=100))
-def test_any_body_is_one_block_or_rejected(body: bytes) -> None:
+def test_any_body_is_one_block_or_rejected(body):
     try:
         _, text = read_text_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")
     except ClientProtocolError:
@@ -243,7 +241,7 @@ def test_any_body_is_one_block_or_rejected(body: bytes) -> None:
 
 
 @given(st.lists(st.sampled_from([seed(1), b"client/", b"id{2}", b"}", b"\n", b"/message{", b"x", b"\xff"]), max_size=12))
-def test_no_bytes_raise_an_exception(pieces: list[bytes]) -> None:
+def test_no_bytes_raise_an_exception(pieces):
     desk = Desk()
     for piece in pieces:
         if not desk.is_closed:

@@ -1,7 +1,5 @@
 """The space-time diagram: its arrows, bars and bands, and every output format."""
 
-from __future__ import annotations
-
 import io
 import json
 import re
@@ -34,7 +32,7 @@ def of_round(picture: Timeline, index: int) -> Counter[str]:
 # --- the model ---
 
 
-def test_every_vote_has_a_ballot_that_led_to_it_and_comes_back_to_the_leader() -> None:
+def test_every_vote_has_a_ballot_that_led_to_it_and_comes_back_to_the_leader():
     picture = drawn()
     assert [of_round(picture, 2)[kind] for kind in ("ballot", "vote", "late")] == [4, 2, 2]
     assert of_round(picture, 3)["refusal"] == 1
@@ -45,7 +43,7 @@ def test_every_vote_has_a_ballot_that_led_to_it_and_comes_back_to_the_leader() -
             assert picture.marks[arrow.effect].kind == "decided"
 
 
-def test_the_permission_passes_between_writers_and_only_one_holds_it() -> None:
+def test_the_permission_passes_between_writers_and_only_one_holds_it():
     picture = drawn()
     bars = [bar for bar in picture.bars if bar.round == 2]
     assert [bar.lane for bar in bars] == [1, 0, 3]
@@ -55,14 +53,14 @@ def test_the_permission_passes_between_writers_and_only_one_holds_it() -> None:
     assert ways == [("grant", 0, 1), ("pass", 1, 0), ("pass", 0, 3), ("written", 3, 0)]
 
 
-def test_a_stalled_writer_holds_the_permission_until_it_is_granted_again() -> None:
+def test_a_stalled_writer_holds_the_permission_until_it_is_granted_again():
     bars = [(bar.lane, bar.attempt, bar.sure) for bar in drawn().bars if bar.round == 4]
     assert bars == [(3, 0, False), (0, 1, True)]
     stalled = next(bar for bar in drawn().bars if bar.lane == 3 and bar.round == 4)
     assert stalled.end - stalled.start == 250_000
 
 
-def test_a_stale_write_is_shown_as_harmless() -> None:
+def test_a_stale_write_is_shown_as_harmless():
     maker = story()
     maker.say(3, "turn", term=1, at=maker.now + 1_000_000, round=4, attempt=0, turns=[[0, 454, 513]], position=513)
     assert [(mark.lane, mark.round) for mark in drawn(maker).marks if mark.stale] == [(3, 4)]
@@ -70,12 +68,12 @@ def test_a_stale_write_is_shown_as_harmless() -> None:
     assert "stale write, harmless" in "".join(svg(drawn(maker), "t"))
 
 
-def test_a_fault_is_a_band_from_injection_to_heal() -> None:
+def test_a_fault_is_a_band_from_injection_to_heal():
     (band,) = [band for band in drawn().bands if band.kind == "cut"]
     assert (band.lane, band.end - band.start) == (3, 20_000)
 
 
-def test_cuts_that_split_the_cluster_are_shown_as_a_partition() -> None:
+def test_cuts_that_split_the_cluster_are_shown_as_a_partition():
     maker = RunMaker(3)
     for number, (one, other) in enumerate((([0], [1, 2]), ([1, 2], [0]))):
         rule = {"id": number, "kind": "cut", "from": one, "to": other, "amount": 0.0, "jitter": 0.0, "left_ms": None}
@@ -86,7 +84,7 @@ def test_cuts_that_split_the_cluster_are_shown_as_a_partition() -> None:
     assert (band.kind, band.text) == ("partition", "partition 0 / 1,2")
 
 
-def test_a_killed_node_is_down_until_it_restarts() -> None:
+def test_a_killed_node_is_down_until_it_restarts():
     maker = story()
     maker.now += 700_000
     maker.say(4, "start", version=1, cluster="made", nodes=5, pid=2, last=6, writer="turns")
@@ -95,14 +93,14 @@ def test_a_killed_node_is_down_until_it_restarts() -> None:
     assert band.end - band.start >= 700_000
 
 
-def test_a_manually_paused_node_has_a_band() -> None:
+def test_a_manually_paused_node_has_a_band():
     recording = story().recording()
     recording.paused = [(recording.events[0].t + 10_000, recording.events[0].t + 30_000, 3), (0, 1, 2)]
     (band,) = [band for band in draw_timeline(recording).bands if band.kind == "paused"]
     assert (band.lane, band.start, band.end) == (3, 10_000, 30_000)
 
 
-def test_a_node_that_is_dead_at_the_end_is_down_since_its_last_event() -> None:
+def test_a_node_that_is_dead_at_the_end_is_down_since_its_last_event():
     maker = RunMaker(3)
     maker.now += 5000
     maker.say(0, "peer_down", peer=2, reason="connection lost")
@@ -112,13 +110,13 @@ def test_a_node_that_is_dead_at_the_end_is_down_since_its_last_event() -> None:
     assert [band.lane for band in drawn(maker).bands] == [2]
 
 
-def test_an_election_has_requests_votes_and_followers() -> None:
+def test_an_election_has_requests_votes_and_followers():
     kinds = Counter(arrow.kind for arrow in drawn().arrows if arrow.round is None)
     assert kinds["asks"] == kinds["leads"] == 8
     assert kinds["elects"] == 4
 
 
-def test_clients_have_lanes_on_request() -> None:
+def test_clients_have_lanes_on_request():
     assert list(map(str, drawn().lanes)) == [f"node {node}" for node in range(5)]
     picture = drawn(choice=DiagramScope(clients=True))
     assert list(map(str, picture.lanes[5:])) == ["client 0", "client 1", "client 2", "client 3", "client 4"]
@@ -128,7 +126,7 @@ def test_clients_have_lanes_on_request() -> None:
     assert [mark.t for mark in picture.marks] == sorted(mark.t for mark in picture.marks)
 
 
-def test_selected_rounds_are_drawn_with_the_events_in_between() -> None:
+def test_selected_rounds_are_drawn_with_the_events_in_between():
     picture = drawn(choice=DiagramScope(3, 4))
     assert [spell.round for spell in picture.rounds] == [3, 4]
     assert {mark.round for mark in picture.marks} == {3, 4, None}
@@ -136,7 +134,7 @@ def test_selected_rounds_are_drawn_with_the_events_in_between() -> None:
     assert min(spell.start for spell in picture.rounds) == 0
 
 
-def test_the_diagram_is_available_as_json() -> None:
+def test_the_diagram_is_available_as_json():
     rows = list(drawn().to_json())
     assert rows[0]["lanes"][0] == "node 0"
     assert Counter(row["is"] for row in rows[1:])["holds"] == len(drawn().bars)
@@ -153,7 +151,7 @@ def verdict(line: int) -> list[str]:
 
 
 @pytest.mark.parametrize(("line", "index"), [(1, 2), (2, 2), (7, 2), (8, 3), (13, 4), (18, 6)])
-def test_a_violation_is_marked_at_the_round_of_its_line(line: int, index: int) -> None:
+def test_a_violation_is_marked_at_the_round_of_its_line(line, index):
     maker = story()
     picture, failed = drawn(maker), read_verdict(verdict(line))
     mark(picture, maker.recording(), failed, maker.lines())
@@ -163,7 +161,7 @@ def test_a_violation_is_marked_at_the_round_of_its_line(line: int, index: int) -
     assert violation.text == "its time is less (the first of 2)"
 
 
-def test_a_violation_in_a_vote_log_or_a_history_is_marked_there() -> None:
+def test_a_violation_in_a_vote_log_or_a_history_is_marked_there():
     maker = story()
     picture = drawn(maker)
     place = {"line": 3, "text": json.dumps({"event": "ok", "session": "4", "seq": 1}), "source": "client_5.jsonl"}
@@ -175,7 +173,7 @@ def test_a_violation_in_a_vote_log_or_a_history_is_marked_there() -> None:
     assert [(violation.rule, violation.round) for violation in picture.violations] == [("no-loss", 3), ("one-writer", 4)]
 
 
-def test_a_violation_without_a_place_becomes_a_note() -> None:
+def test_a_violation_without_a_place_becomes_a_note():
     maker = story()
     picture = drawn(maker)
     mark(picture, maker.recording(), [{"rule": "complete", "status": "FAIL", "detail": "open"}], ())
@@ -184,7 +182,7 @@ def test_a_violation_without_a_place_becomes_a_note() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1]", "no json", '{"rule":"order","status":"PASS"}'])
-def test_an_invalid_verdict_is_rejected(text: str) -> None:
+def test_an_invalid_verdict_is_rejected(text):
     with pytest.raises(ValueError, match=r"Expecting value|no line"):
         read_verdict(text.splitlines())
 
@@ -192,7 +190,7 @@ def test_an_invalid_verdict_is_rejected(text: str) -> None:
 # --- files ---
 
 
-def test_the_svg_is_well_formed_and_has_every_arrow_and_every_lane() -> None:
+def test_the_svg_is_well_formed_and_has_every_arrow_and_every_lane():
     picture = drawn()
     root = ElementTree.fromstring("".join(svg(picture, "a <b> & c")))
     name = "{http://www.w3.org/2000/svg}"
@@ -203,7 +201,7 @@ def test_the_svg_is_well_formed_and_has_every_arrow_and_every_lane() -> None:
     assert len(votes) == len([a for a in picture.arrows if a.kind == "vote"])
 
 
-def test_no_labels_overlap_in_the_svg() -> None:
+def test_no_labels_overlap_in_the_svg():
     maker = RunMaker(3)
     for number in range(6):
         maker.round(maker.send(str(number % 3), number % 3))
@@ -219,7 +217,7 @@ def test_no_labels_overlap_in_the_svg() -> None:
             assert x + 6 * len(name) <= next_x, name
 
 
-def test_in_shiviz_each_host_counts_its_own_events_and_knows_what_its_messages_knew() -> None:
+def test_in_shiviz_each_host_counts_its_own_events_and_knows_what_its_messages_knew():
     out = "".join(shiviz(drawn()))
     pattern, delimiter, body = out.split("\n", 2)
     assert delimiter == ""
@@ -236,7 +234,7 @@ def test_in_shiviz_each_host_counts_its_own_events_and_knows_what_its_messages_k
     assert all(len(clock) >= 3 for clock in decisions)
 
 
-def test_in_shiviz_an_event_comes_after_everything_it_depends_on() -> None:
+def test_in_shiviz_an_event_comes_after_everything_it_depends_on():
     seen: Counter[str] = Counter()
     for line in "".join(shiviz(drawn(choice=DiagramScope(clients=True)))).splitlines()[2::2]:
         host, _, clock = line.partition(" ")
@@ -247,7 +245,7 @@ def test_in_shiviz_an_event_comes_after_everything_it_depends_on() -> None:
 # --- the axis ---
 
 
-def test_idle_time_is_shortened_and_marked() -> None:
+def test_idle_time_is_shortened_and_marked():
     axis = Axis([0, 100, 2000, 3000, 1_003_000, 1_004_000])
     assert (axis.at(0), axis.at(1_004_000)) == (0.0, axis.length)
     assert axis.at(3000) > axis.length / 3
@@ -256,21 +254,21 @@ def test_idle_time_is_shortened_and_marked() -> None:
     assert axis.at(3000) < place < axis.at(1_003_000)
 
 
-def test_busy_time_is_never_shortened() -> None:
+def test_busy_time_is_never_shortened():
     times = [0, 100, 1_000_100, 1_000_200]
     assert Axis(times).breaks
     assert not Axis(times, [(0, 50), (40, 1_000_200)]).breaks
     assert Axis(times, [(0, 100), (1_000_100, 1_000_200)]).breaks
 
 
-def test_events_of_short_rounds_far_apart_are_distinguishable() -> None:
+def test_events_of_short_rounds_far_apart_are_distinguishable():
     rounds = [[start + t for t in (0, 300, 420, 1100, 1900, 2100)] for start in range(0, 1_000_000, 100_000)]
     axis = Axis([t for times in rounds for t in times], [(times[0], times[-1]) for times in rounds])
     for times in rounds:
         assert min(axis.at(b) - axis.at(a) for a, b in pairwise(times)) >= 4
 
 
-def test_the_axis_is_monotonic_and_stays_within_its_bounds() -> None:
+def test_the_axis_is_monotonic_and_stays_within_its_bounds():
     axis = Axis([5, 900, 7, 7, 100_000], least=50.0, most=60.0)
     places = [axis.at(t) for t in range(0, 110_000, 500)]
     assert places == sorted(places)
@@ -290,13 +288,13 @@ def test_the_output_fits_and_matches_its_snapshot():
     snapshot.check_view("timeline", lambda width: text(drawn(), width))
 
 
-def test_the_ascii_output_with_clients_matches_its_snapshot() -> None:
+def test_the_ascii_output_with_clients_matches_its_snapshot():
     shown = text(drawn(choice=DiagramScope(2, 3, clients=True))).encode("ascii", "votesync.ascii").decode()
     assert "\\" not in shown, "every sign has its own in ASCII"
     snapshot.check("timeline_ascii", shown)
 
 
-def test_the_plain_output_matches_its_snapshot() -> None:
+def test_the_plain_output_matches_its_snapshot():
     shown = "\n".join(spoken(drawn())) + "\n"
     assert shown.isascii()
     snapshot.check("timeline_plain", shown)

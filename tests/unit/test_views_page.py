@@ -1,10 +1,7 @@
 """The output of each verb on 60, 80 and 120 columns, and with `--plain`."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
-from collections.abc import Iterable
 
 import pytest
 
@@ -24,7 +21,7 @@ def test_the_output_matches_its_snapshot(verb):
 
 
 @pytest.mark.parametrize("verb", RESULTS)
-def test_the_plain_output_matches_its_snapshot(verb: str) -> None:
+def test_the_plain_output_matches_its_snapshot(verb):
     quoted = {line for part in RESULTS[verb].page if isinstance(part, Quote) for _, line in part.lines}
     lines = list(words(RESULTS[verb].page))
     assert not [line for line in lines if SIGNS.search(line) and line.partition(": ")[2] not in quoted], (
@@ -36,8 +33,8 @@ def test_the_plain_output_matches_its_snapshot(verb: str) -> None:
 
 @pytest.mark.parametrize("verb", RESULTS)
 @pytest.mark.parametrize("width", [60, 80, 120])
-def test_no_word_is_lost(verb: str, width: int) -> None:
-    def letters(shown: str) -> Counter[str]:
+def test_no_word_is_lost(verb, width):
+    def letters(shown):
         return Counter(re.sub(r"[^a-z0-9]", "", shown.lower()))
 
     page = RESULTS[verb].page
@@ -45,23 +42,23 @@ def test_no_word_is_lost(verb: str, width: int) -> None:
     assert letters(text(page)) - letters(text(page, width)) <= letters(headings), "only the name of an empty column goes"
 
 
-def test_bars_use_the_available_width() -> None:
+def test_bars_use_the_available_width():
     table = Table(("n",), (("1",), ("2",)), frozenset({"n"}), (1.0, 0.5))
     assert [text([table], width).count("█") for width in (200, 13)] == [BAR + BAR // 2, 10 + 5]
 
 
-def test_bars_come_after_the_numbers() -> None:
+def test_bars_come_after_the_numbers():
     table = Table(("took", ""), (("1 s", "to write"),), frozenset({"took"}), (1.0,))
     assert text([table], 30).splitlines() == ["TOOK", " 1 s  ██████████████  to write"]
 
 
-def test_empty_quotes_and_rows_print_nothing() -> None:
+def test_empty_quotes_and_rows_print_nothing():
     empty: list[Part] = [Quote(()), Table(("a", "b"), (("-", ""),))]
     assert text(empty, 60).splitlines() == ["A  B", "-"]
     assert list(words(empty)) == [""]
 
 
-def test_a_pipe_gets_unwrapped_lines() -> None:
+def test_a_pipe_gets_unwrapped_lines():
     table = Table(("name", "n"), (("a", "1"), ("b" * 300, "1000")), frozenset({"n"}))
     assert text([table, "c " * 300]).splitlines()[2:] == ["b" * 300 + "  1000", "c " * 300]
 
@@ -81,7 +78,7 @@ def test_a_pipe_gets_unwrapped_lines() -> None:
         ("/tmp/x/send", "/tmp/x/send"),
     ],
 )
-def test_symbols_become_speakable_words(written: str, read: str) -> None:
+def test_symbols_become_speakable_words(written, read):
     assert spoken(written) == read
 
 
@@ -95,5 +92,5 @@ def test_symbols_become_speakable_words(written: str, read: str) -> None:
         ([0, 1, *range(3, 9)], "0, 1 and 3 to 8"),
     ],
 )
-def test_a_list_of_many_nodes_is_shortened(nodes: Iterable[int], phrase: str) -> None:
+def test_a_list_of_many_nodes_is_shortened(nodes, phrase):
     assert list_text(nodes) == phrase

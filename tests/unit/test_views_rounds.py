@@ -1,7 +1,5 @@
 """The table of `tail` on 60, 80 and 120 columns, without a width, and in words."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Sequence
 from datetime import UTC
@@ -49,11 +47,11 @@ def test_the_output_fits_and_matches_its_snapshot():
     snapshot.check_view("tail", lambda width: shown(story(), width))
 
 
-def test_a_pipe_gets_a_table_that_a_page_holds() -> None:
+def test_a_pipe_gets_a_table_that_a_page_holds():
     assert shown(story()) == shown(story(), PIPED)
 
 
-def test_with_enough_width_nothing_is_omitted() -> None:
+def test_with_enough_width_nothing_is_omitted():
     text = shown(story(), 300)
     snapshot.check("tail_wide", text)
     view = next(item for item in story() if isinstance(item, RoundView))
@@ -63,13 +61,13 @@ def test_with_enough_width_nothing_is_omitted() -> None:
     assert f"{view.start}+{view.size}" in row
 
 
-def test_plain_output_is_sentences() -> None:
+def test_plain_output_is_sentences():
     text = shown(story(), plain=True)
     assert text.isascii()
     snapshot.check("tail_plain", text)
 
 
-def test_every_symbol_has_a_distinct_ascii_replacement() -> None:
+def test_every_symbol_has_a_distinct_ascii_replacement():
     text = shown(story(), 80).encode("ascii", "votesync.ascii").decode()
     assert "\\u" not in text
     snapshot.check("tail_80_ascii", text)
@@ -77,7 +75,7 @@ def test_every_symbol_has_a_distinct_ascii_replacement() -> None:
 
 @pytest.mark.parametrize("nodes", [1, 3, 7, 64])
 @pytest.mark.parametrize("width", [60, 80, 120, 200, 300])
-def test_rows_are_as_wide_as_their_header(nodes: int, width: int) -> None:
+def test_rows_are_as_wide_as_their_header(nodes, width):
     maker = formed(nodes)
     maker.burst(4)
     text = shown([item for item in read(maker) if isinstance(item, RoundView)], width, nodes)
@@ -85,12 +83,12 @@ def test_rows_are_as_wide_as_their_header(nodes: int, width: int) -> None:
     assert max(map(len, text.splitlines())) <= width
 
 
-def test_a_sampled_table_says_so() -> None:
+def test_a_sampled_table_says_so():
     assert RoundTable(range(5)).sampled(3120.4, 50) == "── 3,120 rounds/s, showing 1 of 50"
     assert Sentences().sampled(40, 1) == "40 rounds a second, telling all again"
 
 
-def test_a_round_without_a_logged_proposal_is_marked() -> None:
+def test_a_round_without_a_logged_proposal_is_marked():
     maker = formed(3)
     maker.burst()
     maker.die_half_way(decided=False, logged=False)
@@ -100,7 +98,7 @@ def test_a_round_without_a_logged_proposal_is_marked() -> None:
     assert "its proposal is in no log; node 1 saw it written in term 2" in text
 
 
-def test_losing_a_node_is_reported_in_one_line() -> None:
+def test_losing_a_node_is_reported_in_one_line():
     lost = [happening("peer_down", node, peer=4, reason="closed") for node in (0, 2, 0)]
     (folded,) = fold(lost)
     assert sentence(folded) == "nodes 0 and 2 lost node 4: closed (2 times)"
@@ -121,11 +119,11 @@ def test_losing_a_node_is_reported_in_one_line() -> None:
         (61_000_000, "61.0s"),
     ],
 )
-def test_durations_have_three_digits(us: int | None, text: str) -> None:
+def test_durations_have_three_digits(us, text):
     assert duration(us) == text
 
 
-def test_edge_cases_of_the_table() -> None:
+def test_edge_cases_of_the_table():
     assert count(1234567) == "1,234,567"
     assert sparkline([0, 1, 2, 4]) == "▁▃▅█"
     assert sparkline([0, 0]) == "▁▁"

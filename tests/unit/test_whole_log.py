@@ -1,7 +1,5 @@
 """Lines out of a log that comes in pieces."""
 
-from __future__ import annotations
-
 import pytest
 
 from votesync_cli.engines.context import joined
@@ -9,7 +7,7 @@ from votesync_cli.engines.context import joined
 
 @pytest.mark.parametrize("end", [b"", b"\n"])
 @pytest.mark.parametrize("size", [1, 2, 5, 100])
-def test_lines_do_not_depend_on_the_pieces(size: int, end: bytes) -> None:
+def test_lines_do_not_depend_on_the_pieces(size, end):
     text = b"one\n\ntwo and more\nthree" + end
     pieces = [text[at : at + size] for at in range(0, len(text), size)]
     assert list(joined(pieces)) == [b"one", b"", b"two and more", b"three"]

@@ -1,14 +1,12 @@
 """The browser of these tests, and pages made of runs that `tests/unit/run_maker.py` makes up."""
 
-from __future__ import annotations
-
 import json
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, ConsoleMessage, Page, sync_playwright
+from playwright.sync_api import ConsoleMessage, Page, sync_playwright
 
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.app import app
@@ -17,7 +15,7 @@ Open = Callable[..., Page]
 
 
 @pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
+def browser():
     """One browser for all tests of a module."""
     program = shutil.which("chromium") or shutil.which("google-chrome")
     if program is None:
@@ -34,12 +32,12 @@ def is_error(message: ConsoleMessage) -> bool:
 
 
 @pytest.fixture
-def open_page(browser: Browser) -> Iterator[Open]:
+def open_page(browser):
     """Opens a page: `open_page(url, width=…, height=…, color_scheme="dark")`. It may log no error."""
     errors: list[str] = []
     contexts = []
 
-    def opened(url: str, width: int = 1280, height: int = 720, **options: object) -> Page:
+    def opened(url, width=1280, height=720, **options):
         context = browser.new_context(viewport={"width": width, "height": height}, **options)
         contexts.append(context)
         page = context.new_page()
@@ -71,6 +69,6 @@ def make_page(directory: Path, maker: RunMaker, *options: str, verdict_line: int
 
 
 @pytest.fixture(scope="module")
-def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def made(tmp_path_factory):
     """A short run in which line 13 of the file, in round 4, violates a rule."""
     return make_page(tmp_path_factory.mktemp("story"), story(), verdict_line=13)

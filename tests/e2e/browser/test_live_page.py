@@ -1,21 +1,17 @@
 """`votesync live` in a real browser, on a real cluster: watch, break, write, share."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import expect
 
-from tests.e2e.browser.conftest import Open
 from tests.waiting import until
 from votesync_cli import Cluster
 
@@ -23,14 +19,14 @@ PATIENCE = 90_000  # milliseconds, on a busy machine
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(tmp_path_factory):
     with Cluster(3, directory=tmp_path_factory.mktemp("live") / "class") as running:
         running.send("The first line")
         yield running
 
 
 @pytest.fixture(scope="module")
-def server(cluster: Cluster) -> Iterator[dict[str, str]]:
+def server(cluster):
     """The addresses that `votesync live --share` prints."""
     words = ["--json", "--engine", "local", "live", "--share", "--no-open"]
     process = subprocess.Popen(
@@ -48,13 +44,13 @@ def server(cluster: Cluster) -> Iterator[dict[str, str]]:
 
 
 @pytest.fixture
-def page(open_page: Open, server: dict[str, str]) -> Page:
+def page(open_page, server):
     presenter = open_page(server["url"])
     expect(presenter.locator("#orders")).to_be_visible(timeout=PATIENCE)
     return presenter
 
 
-def test_a_message_is_followed_from_the_page_into_the_file(page: Page, cluster: Cluster) -> None:
+def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
     page.fill("#text", "Hello, class <b>")
     page.press("#text", "Enter")
     line = page.locator("#entries .mine", has_text="Hello, class <b>")
@@ -63,7 +59,7 @@ def test_a_message_is_followed_from_the_page_into_the_file(page: Page, cluster: 
     expect(page.locator("#proof")).to_contain_text("each in the file once", timeout=PATIENCE)
 
 
-def test_a_click_kills_the_leader_and_everybody_sees_the_election(page: Page, cluster: Cluster) -> None:
+def test_a_click_kills_the_leader_and_everybody_sees_the_election(page, cluster):
     page.locator("text=Kill the leader").click()
     until(lambda: any(row["state"] == "exited" for row in cluster.ps()), "a node to be dead")
     expect(page.locator("#say")).to_contain_text("It was the leader", timeout=PATIENCE)
@@ -74,7 +70,7 @@ def test_a_click_kills_the_leader_and_everybody_sees_the_election(page: Page, cl
 
 
 @pytest.mark.long
-def test_a_line_across_links_cuts_them(page: Page, cluster: Cluster) -> None:
+def test_a_line_across_links_cuts_them(page, cluster):
     box = page.evaluate("(() => { const b = votesync.ring.svg.getBoundingClientRect(); return [b.x, b.y]; })()")
     first, second, third = page.evaluate("votesync.ring.places")
     middle = [(first[0] + second[0] + third[0]) / 3, (first[1] + second[1] + third[1]) / 3]
@@ -143,7 +139,7 @@ def test_a_lesson_has_a_caption_for_each_step(page):
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
 
 
-def test_guests_watch_and_write_but_break_nothing(open_page: Open, server: dict[str, str]) -> None:
+def test_guests_watch_and_write_but_break_nothing(open_page, server):
     page = open_page(server["url"].partition("#")[0], 390, 844)
     expect(page.locator("#write")).to_be_visible(timeout=PATIENCE)
     expect(page.locator("#orders")).to_be_hidden()

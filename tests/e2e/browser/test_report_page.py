@@ -1,14 +1,10 @@
 """The page of `votesync report` in a real browser: light and dark, wide and narrow, without errors and without the network."""
 
-from __future__ import annotations
-
 import re
-from pathlib import Path
 
 import pytest
 from playwright.sync_api import Page
 
-from tests.e2e.browser.conftest import Open
 from tests.unit.run_maker import story
 from votesync_cli.app import app
 
@@ -16,7 +12,7 @@ LIGHT, DARK = ("rgb(255, 255, 255)", "rgb(27, 31, 36)"), ("rgb(20, 23, 27)", "rg
 
 
 @pytest.fixture(scope="module")
-def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def report(tmp_path_factory):
     """The report of a story in whose file two blocks of round 3 have changed places."""
     run = story().keep(tmp_path_factory.mktemp("report") / "run")
     lines = (run / "output.txt").read_bytes().splitlines(keepends=True)
@@ -27,7 +23,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def shown(open_page: Open, report: Path) -> Page:
+def shown(open_page, report):
     return open_page(report.as_uri(), 1280, 800)
 
 
@@ -39,13 +35,13 @@ def visible(page: Page, selector: str) -> int:
     return int(page.eval_on_selector_all(selector, "(all) => all.filter((e) => e.getClientRects().length).length"))
 
 
-def test_it_needs_no_script_and_no_network(shown: Page) -> None:
+def test_it_needs_no_script_and_no_network(shown):
     assert shown.title() == "votesync report: run"
     assert shown.evaluate("document.scripts.length") == 0
     assert shown.evaluate("performance.getEntriesByType('resource').length") == 0
 
 
-def test_only_its_own_style_applies(browser, report: Path) -> None:
+def test_only_its_own_style_applies(browser, report):
     page = browser.new_page()  # one that may log errors: the policy does
     page.goto(report.as_uri())
     assert style(page, ".verdict", "border-left-width") == "6px"
@@ -57,9 +53,7 @@ def test_only_its_own_style_applies(browser, report: Path) -> None:
 
 
 @pytest.mark.parametrize(("scheme", "colours"), [("light", LIGHT), ("dark", DARK)])
-def test_page_plots_and_diagrams_follow_the_colour_scheme(
-    open_page: Open, report: Path, scheme: str, colours: tuple[str, str]
-) -> None:
+def test_page_plots_and_diagrams_follow_the_colour_scheme(open_page, report, scheme, colours):
     page = open_page(report.as_uri(), color_scheme=scheme)
     assert (style(page, "body", "background-color"), style(page, "body", "color")) == colours
     assert style(page, ".diagram .paper", "fill") == colours[0]
@@ -68,7 +62,7 @@ def test_page_plots_and_diagrams_follow_the_colour_scheme(
     assert style(page, "#plot-wait .wide svg text", "fill") not in {colours[0], "rgb(0, 0, 0)"}
 
 
-def test_the_violation_is_shown_with_its_lines_and_diagram(shown: Page) -> None:
+def test_the_violation_is_shown_with_its_lines_and_diagram(shown):
     assert shown.text_content(".verdict strong") == "FAIL"
     assert "order" in str(shown.text_content(".rules .fail"))
     assert "Mensagem: client" in str(shown.text_content(".broken pre"))
@@ -76,7 +70,7 @@ def test_the_violation_is_shown_with_its_lines_and_diagram(shown: Page) -> None:
     assert "✗ order" in str(shown.text_content("article:has(.violation) svg"))
 
 
-def test_every_plot_fits_the_page_at_any_width(shown: Page) -> None:
+def test_every_plot_fits_the_page_at_any_width(shown):
     assert visible(shown, "figure .wide svg") == 7
     assert visible(shown, "figure .narrow svg") == 0
     for width in (1280, 700, 360):
@@ -87,7 +81,7 @@ def test_every_plot_fits_the_page_at_any_width(shown: Page) -> None:
     assert shown.evaluate("[...document.querySelectorAll('.narrow svg')].every((e) => e.getBoundingClientRect().height > 60)")
 
 
-def test_labels_above_the_plots_do_not_overlap(shown: Page) -> None:
+def test_labels_above_the_plots_do_not_overlap(shown):
     script = """
       () => { const bad = [];
         for (const svg of document.querySelectorAll('.wide svg')) {
@@ -100,7 +94,7 @@ def test_labels_above_the_plots_do_not_overlap(shown: Page) -> None:
     assert shown.evaluate(script) == []
 
 
-def test_pointing_at_a_plot_shows_its_values(shown: Page) -> None:
+def test_pointing_at_a_plot_shows_its_values(shown):
     script = """
       () => { const part = document.querySelector('#plot-wait .wide .value');
         part.scrollIntoView({ block: 'center' });
@@ -110,7 +104,7 @@ def test_pointing_at_a_plot_shows_its_values(shown: Page) -> None:
     assert re.fullmatch(r"\+0\.\d+ s: p50 [\d.]+ms, p99 [\d.]+ms", shown.evaluate(script))
 
 
-def test_a_table_opens_next_to_the_plots(shown: Page) -> None:
+def test_a_table_opens_next_to_the_plots(shown):
     assert visible(shown, "details[open] table") == 0
     shown.locator("summary").first.click()
     assert visible(shown, "details[open] table") == 1

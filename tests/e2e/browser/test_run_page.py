@@ -1,13 +1,9 @@
 """The page of a run in a real browser: the ring in slow motion, the lanes, the file, and what a viewer can do with them."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.e2e.browser.conftest import Open, make_page
+from tests.e2e.browser.conftest import make_page
 from tests.long import mostly_long
 from tests.unit.run_maker import RunMaker, story
 
@@ -31,7 +27,7 @@ def go_to(page: Page, index: int, share: float = 0.0) -> None:
     )
 
 
-def test_a_round_is_told_from_its_ballot_to_the_file(open_page: Open, made: Path) -> None:
+def test_a_round_is_told_from_its_ballot_to_the_file(open_page, made):
     page = open_page(made.as_uri())
     sentences = []
     for step in range(40):
@@ -46,7 +42,7 @@ def test_a_round_is_told_from_its_ballot_to_the_file(open_page: Open, made: Path
     assert sentences[-1] == "Round 2 is in the file, for good."
 
 
-def test_the_file_grows_as_each_writer_has_written(open_page: Open, made: Path) -> None:
+def test_the_file_grows_as_each_writer_has_written(open_page, made):
     page = open_page(made.as_uri())
     counts = []
     for step in range(30):
@@ -56,7 +52,7 @@ def test_the_file_grows_as_each_writer_has_written(open_page: Open, made: Path) 
     assert sorted(set(counts)) == [0, 1, 2, 3]
 
 
-def test_it_plays_by_itself_and_skips_no_election_and_no_fault(open_page: Open, tmp_path: Path) -> None:
+def test_it_plays_by_itself_and_skips_no_election_and_no_fault(open_page, tmp_path):
     page = open_page(make_page(tmp_path, story()).as_uri())
     page.evaluate(
         "globalThis.seen = new Set(); (function look() {"
@@ -70,7 +66,7 @@ def test_it_plays_by_itself_and_skips_no_election_and_no_fault(open_page: Open, 
     assert missed == []
 
 
-def test_one_message_forward_and_back(open_page: Open, made: Path) -> None:
+def test_one_message_forward_and_back(open_page, made):
     page = open_page(made.as_uri())
     go_to(page, 2)
     at = [0]
@@ -83,7 +79,7 @@ def test_one_message_forward_and_back(open_page: Open, made: Path) -> None:
     assert int(page.evaluate("Number(document.body.dataset.ms)")) == at[-2]
 
 
-def test_a_click_on_a_line_explains_it(open_page: Open, made: Path) -> None:
+def test_a_click_on_a_line_explains_it(open_page, made):
     page = open_page(made.as_uri())
     go_to(page, 3, 0.99)
     page.locator("#entries button").last.click()
@@ -93,7 +89,7 @@ def test_a_click_on_a_line_explains_it(open_page: Open, made: Path) -> None:
     assert "node 2 votes no: session" in detail
 
 
-def test_a_broken_rule_is_red_and_leads_to_its_round(open_page: Open, made: Path) -> None:
+def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#proof")).to_have_class("broken")
     expect(page.locator("#proof")).to_contain_text("order: its time is less")
@@ -103,12 +99,12 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page: Open, made: Path
     assert page.evaluate("votesync.player.scene.round") == 4
 
 
-def test_without_a_verdict_it_does_not_claim_success(open_page: Open, tmp_path: Path) -> None:
+def test_without_a_verdict_it_does_not_claim_success(open_page, tmp_path):
     page = open_page(make_page(tmp_path, story()).as_uri())
     expect(page.locator("#proof")).to_have_text("… Not checked yet: votesync verify")
 
 
-def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page: Open, tmp_path: Path) -> None:
+def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_path):
     maker = RunMaker()
     for number in range(100):
         maker.round(maker.send(str(number % 5), number % 5), maker.send(str((number + 2) % 5), (number + 2) % 5))
@@ -131,14 +127,14 @@ def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page: Open, t
     assert "rounds 2 to 101" in page.evaluate("document.getElementById('number').validationMessage")
 
 
-def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_page: Open, tmp_path: Path) -> None:
+def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_page, tmp_path):
     page = open_page(make_page(tmp_path, story(), "--clients").as_uri())
     assert page.evaluate("votesync.run.lanes.length") == 10
     go_to(page, 2, 0.02)
     assert page.evaluate("votesync.player.look.flying.some((arrow) => arrow.kind === 'send')")
 
 
-def test_text_of_others_stays_text(open_page: Open, tmp_path: Path) -> None:
+def test_text_of_others_stays_text(open_page, tmp_path):
     maker = story()
     maker.say(1, "file_error", error="</script><img src=x onerror=\"document.title='owned'\">", retry_us=1)
     page = open_page(make_page(tmp_path, maker).as_uri())
@@ -151,7 +147,7 @@ def test_text_of_others_stays_text(open_page: Open, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("width", "height"), [(1280, 720), (1440, 900), (390, 844)])
 @pytest.mark.parametrize("scheme", mostly_long(["dark", "light"], keep=1))
-def test_everything_fits_the_screen_and_can_be_read(open_page: Open, made: Path, width: int, height: int, scheme: str) -> None:
+def test_everything_fits_the_screen_and_can_be_read(open_page, made, width, height, scheme):
     page = open_page(made.as_uri(), width, height, color_scheme=scheme)
     page.wait_for_selector(READY)
     go_to(page, 2, 0.5)
@@ -185,7 +181,7 @@ PLACES = """
 """
 
 
-def test_nothing_travels_where_motion_is_unwanted(open_page: Open, made: Path) -> None:
+def test_nothing_travels_where_motion_is_unwanted(open_page, made):
     page = open_page(made.as_uri(), reduced_motion="reduce")
     go_to(page, 2, 0.3)
     page.wait_for_function(f"{PLACES.strip()} !== ''")
@@ -196,7 +192,7 @@ def test_nothing_travels_where_motion_is_unwanted(open_page: Open, made: Path) -
     assert first == second
 
 
-def test_it_can_be_used_with_the_keyboard_alone(open_page: Open, made: Path) -> None:
+def test_it_can_be_used_with_the_keyboard_alone(open_page, made):
     page = open_page(made.as_uri())
     reached = set()
     for _ in range(40):

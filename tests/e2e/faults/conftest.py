@@ -1,11 +1,7 @@
 """Three nodes and the crash points of a run: `make test` tries a few of them, `make crashes` every one."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -41,20 +37,20 @@ class Tally:
 
 
 @pytest.fixture(scope="module")
-def tally() -> Tally:
+def tally():
     """For all tests of a module."""
     return Tally()
 
 
 @pytest.fixture(scope="session")
-def strace() -> None:
+def strace():
     """Skips the test if processes cannot be traced."""
     if not _traces():
         pytest.skip("strace is missing (sudo apt install strace), or this machine lets nobody trace")
 
 
 @pytest.fixture(scope="module")
-def followed(strace: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trio]:
+def followed(strace, tmp_path_factory):
     """Nodes 1 and 2 run for all tests of a module; node 0 is stopped. At the end, all three are verified."""
     trio = Trio(tmp_path_factory.mktemp("followed") / "trio")
     try:
@@ -70,7 +66,7 @@ def followed(strace: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 @pytest.fixture
-def led(strace: None, tmp_path: Path) -> Iterator[Trio]:
+def led(strace, tmp_path):
     """Three stopped nodes for one test; node 0 starts an election first."""
     trio = Trio(tmp_path / "led", leads=True)
     try:

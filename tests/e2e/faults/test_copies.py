@@ -1,11 +1,9 @@
 """Copies of the file on real disks: lost, cut, changed, continued, on a full disk, while their node runs or is stopped."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -18,7 +16,7 @@ from tests.waiting import until
 
 
 @pytest.fixture(scope="module")
-def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trio]:
+def trio(tmp_path_factory):
     """Three nodes with a copy each, and twenty messages in it."""
     made = Trio(tmp_path_factory.mktemp("copies") / "trio", copies=True)
     try:
@@ -65,7 +63,7 @@ def equal(trio: Trio) -> bool:
 
 @pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
 @pytest.mark.parametrize("harm", mostly_long(list(HARM), keep=1))
-def test_rule_73_a_damaged_copy_becomes_equal_to_the_others(trio: Trio, harm: str, stopped: bool) -> None:
+def test_rule_73_a_damaged_copy_becomes_equal_to_the_others(trio, harm, stopped):
     before = trio.outputs[1].read_bytes()
     if stopped:
         trio.end(VICTIM, signal.SIGKILL)
@@ -109,7 +107,7 @@ class Reader:
                 self.found += 1
 
 
-def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(trio: Trio) -> None:
+def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(trio):
     for node in range(3):
         trio.send(node)  # so that there are histories
     readers = [Reader(trio, client) for client in range(3)]
@@ -130,7 +128,7 @@ def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(tr
 
 
 @pytest.mark.long
-def test_rule_73_a_copy_on_a_full_disk_is_completed_when_there_is_room(strace: None, tmp_path: Path) -> None:
+def test_rule_73_a_copy_on_a_full_disk_is_completed_when_there_is_room(strace, tmp_path):
     trio = Trio(tmp_path / "full", copies=True)
     try:
         trio.start(1)

@@ -4,13 +4,11 @@ The numbers are those of such a run, start included; where a run makes fewer cal
 once) it is made longer until the point is reached. strace counts each thread by itself.
 """
 
-from __future__ import annotations
-
 import signal
 
 import pytest
 
-from tests.e2e.faults.conftest import Tally, points
+from tests.e2e.faults.conftest import points
 from tests.e2e.faults.trio import VICTIM, Trio
 from tests.long import mostly_long
 from tests.waiting import until
@@ -78,12 +76,12 @@ def finish(trio: Trio) -> None:
 
 
 @pytest.mark.parametrize(("call", "number"), points(RUN | AGAIN, keep=2))
-def test_a_follower_is_killed_at_this_call(followed: Trio, tally: Tally, call: str, number: int) -> None:
+def test_a_follower_is_killed_at_this_call(followed, tally, call, number):
     tally.note("follower killed", killed(followed, call, number))
 
 
 @pytest.mark.parametrize(("call", "number"), points(RUN | START, keep=2))
-def test_a_leader_is_killed_at_this_call_and_another_continues(led: Trio, tally: Tally, call: str, number: int) -> None:
+def test_a_leader_is_killed_at_this_call_and_another_continues(led, tally, call, number):
     led.start(1)
     led.start(2)
     tally.note("leader killed", killed(led, call, number))
@@ -92,9 +90,7 @@ def test_a_leader_is_killed_at_this_call_and_another_continues(led: Trio, tally:
 
 @pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
 @pytest.mark.parametrize(("call", "number"), points({"pwrite64": 49, "fdatasync": 28} | AGAIN, keep=2))
-def test_rules_24_25_a_followers_disk_fails_at_this_call(
-    followed: Trio, tally: Tally, call: str, number: int, error: str
-) -> None:
+def test_rules_24_25_a_followers_disk_fails_at_this_call(followed, tally, call, number, error):
     tally.note("follower's disk failed", failed(followed, call, number, error))
 
 
@@ -102,7 +98,7 @@ def test_rules_24_25_a_followers_disk_fails_at_this_call(
 @pytest.mark.parametrize(
     ("call", "number"), points({"pwrite64": 49, "fdatasync": 28, "fsync": 6, "rename": 4, "fallocate": 1}, keep=2)
 )
-def test_rules_24_25_a_leaders_disk_fails_at_this_call(led: Trio, tally: Tally, call: str, number: int, error: str) -> None:
+def test_rules_24_25_a_leaders_disk_fails_at_this_call(led, tally, call, number, error):
     led.start(1)
     led.start(2)
     tally.note("leader's disk failed", failed(led, call, number, error))
@@ -110,14 +106,14 @@ def test_rules_24_25_a_leaders_disk_fails_at_this_call(led: Trio, tally: Tally, 
 
 
 @pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
-def test_rule_60_temporary_errors_of_the_shared_file_stop_no_node(led: Trio, error: str) -> None:
+def test_rule_60_temporary_errors_of_the_shared_file_stop_no_node(led, error):
     led.start(1)
     led.start(2)
     fault = f"inject=pwrite64,fdatasync:error={error}:when=3..5"
     led.start(VICTIM, "-P", str(led.shared / "output.txt"), "-e", "trace=pwrite64,fdatasync", "-e", fault)
     until(lambda: led.is_well(VICTIM), "it leads")
 
-    def has_failed() -> bool:
+    def has_failed():
         led.send(VICTIM)  # it writes what its own clients send, whoever leads by now
         return "file_errors" in led.status(VICTIM).get("counters", {})
 
@@ -127,7 +123,7 @@ def test_rule_60_temporary_errors_of_the_shared_file_stop_no_node(led: Trio, err
     led.judge()
 
 
-def test_nearly_all_crash_points_are_reached(tally: Tally) -> None:
+def test_nearly_all_crash_points_are_reached(tally):
     if not tally.points:
         pytest.skip("the tests above did not run")
     print(tally.lines())

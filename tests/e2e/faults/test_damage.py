@@ -1,10 +1,8 @@
 """Corruption on real disks: one of three journals damaged at every record, output.txt damaged while running and stopped."""
 
-from __future__ import annotations
-
 import os
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
@@ -19,7 +17,7 @@ Damage = Callable[[bytearray, list[tuple[int, int]], int], None]
 
 
 @pytest.fixture(scope="module")
-def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trio]:
+def trio(tmp_path_factory):
     """Three nodes; node 0 is stopped."""
     made = Trio(tmp_path_factory.mktemp("damage") / "trio")
     try:
@@ -92,7 +90,7 @@ def write_rounds(trio: Trio) -> None:
 @pytest.mark.parametrize(
     ("name", "number"), mostly_long([(name, number) for name in HARM for number in range(1, MESSAGES)], keep=1)
 )
-def test_rules_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_an_error(trio: Trio, name: str, number: int) -> None:
+def test_rules_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_an_error(trio, name, number):
     path = trio.data(VICTIM) / "journal" / "00000001.log"
     write_rounds(trio)  # what was fetched after the last damage lies in few large records
     places = records(str(path))[-MESSAGES:]
@@ -118,7 +116,7 @@ def test_rules_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_an_er
 
 
 @pytest.mark.parametrize("place", mostly_long([0.0, 0.5, 0.95], keep=1))
-def test_a_manipulated_output_is_detected_and_prevents_a_start(trio: Trio, place: float) -> None:
+def test_a_manipulated_output_is_detected_and_prevents_a_start(trio, place):
     trio.start(VICTIM)
     trio.agree()
     output = trio.shared / "output.txt"
@@ -151,7 +149,7 @@ def test_a_manipulated_output_is_detected_and_prevents_a_start(trio: Trio, place
 
 
 @pytest.mark.parametrize("harm", mostly_long(["cut short", "emptied", "removed"], keep=1))
-def test_a_truncated_output_is_repaired_after_a_restart(trio: Trio, harm: str) -> None:
+def test_a_truncated_output_is_repaired_after_a_restart(trio, harm):
     trio.start(VICTIM)
     trio.agree()
     for node in range(3):

@@ -1,7 +1,5 @@
 """What happens around a node: other kernels, a full disk, no descriptors, a journal that somebody removes."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource
@@ -40,7 +38,7 @@ def say(link: socket.socket, request: bytes) -> dict[str, object]:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux changes the limits of another process")
 @pytest.mark.parametrize("loop", LOOPS)
-def test_a_moment_without_descriptors_ends_no_port(loop: str, tmp_path: Path) -> None:
+def test_a_moment_without_descriptors_ends_no_port(loop, tmp_path):
     hello = encode_hello(NodeConfig.from_env({"ID": "0", "PEERS": "0=h:1", "CLUSTER": "load"}).cluster_tag, 1)
     with Nodes(tmp_path, 1, {} if loop == "uvloop" else kernel("plain")) as nodes, ExitStack() as links:
         process = nodes.start(0)
@@ -74,7 +72,7 @@ def hang_up(port: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["macos", "virtiofs", "musl"])
-def test_a_node_works_on_another_kernel(name: str, tmp_path: Path) -> None:
+def test_a_node_works_on_another_kernel(name, tmp_path):
     with Nodes(tmp_path, 1, kernel(name, MOUNT=tmp_path) | SMALL) as nodes:
         for life in range(2):
             nodes.start(0)
@@ -88,7 +86,7 @@ def test_a_node_works_on_another_kernel(name: str, tmp_path: Path) -> None:
     assert len(list((tmp_path / "data0" / "journal").glob("*.log"))) > 2
 
 
-def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room(tmp_path: Path) -> None:
+def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room(tmp_path):
     full = tmp_path / "full"
     with Nodes(tmp_path, 3, kernel("full", FULL=full) | SMALL) as nodes:
         for node in range(3):
@@ -117,7 +115,7 @@ def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_roo
 
 
 @pytest.mark.parametrize("lost", ["data0", "data0/journal"])
-def test_rule_28_a_node_ends_when_its_journal_is_removed(lost: str, tmp_path: Path) -> None:
+def test_rule_28_a_node_ends_when_its_journal_is_removed(lost, tmp_path):
     with Nodes(tmp_path, 1) as nodes:
         process = nodes.start(0)
         nodes.leader()

@@ -1,11 +1,8 @@
 """Real processes: members come and go while clients write, leaders die in the middle of it, and a lost disk is replaced."""
 
-from __future__ import annotations
-
 import shutil
 import signal
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -67,7 +64,7 @@ def voters(members: dict[str, Any]) -> list[int]:
 
 
 @pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[Growing]:
+def nodes(tmp_path):
     """Three members and room for two more."""
     cluster = Growing(tmp_path, 5)
     with cluster:
@@ -77,7 +74,7 @@ def nodes(tmp_path: Path) -> Iterator[Growing]:
         yield cluster
 
 
-def test_a_cluster_grows_and_shrinks_while_clients_write(nodes: Growing) -> None:
+def test_a_cluster_grows_and_shrinks_while_clients_write(nodes):
     assert nodes.append(0, "a", 5)[-1]["ok"]
     nodes.add(3)
     assert nodes.append(3, "b", 5)[-1]["ok"], "a new member serves clients"
@@ -94,7 +91,7 @@ def test_a_cluster_grows_and_shrinks_while_clients_write(nodes: Growing) -> None
     assert text.count("Mensagem") == 20
 
 
-def test_rule_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(nodes: Growing) -> None:
+def test_rule_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(nodes):
     assert nodes.append(0, "a", 5)[-1]["ok"]
     lost = next(node for node in range(3) if nodes.status(node)["role"] != "leader")
     nodes.end(lost, signal.SIGKILL)
@@ -109,7 +106,7 @@ def test_rule_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(no
     assert nodes.append(lost, "a", 5, first=6)[-1]["ok"]
 
 
-def test_leadership_is_handed_over(nodes: Growing) -> None:
+def test_leadership_is_handed_over(nodes):
     for _ in range(3):
         leader = nodes.leader()
         term = nodes.status(leader)["term"]

@@ -1,7 +1,5 @@
 """`up --keep recent` on real processes, with a checkpoint every 4 KiB, while clients write."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

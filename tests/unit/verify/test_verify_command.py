@@ -1,11 +1,8 @@
 """`votesync verify` from the outside: exit codes, what is printed, and which evidence it finds by itself."""
 
-from __future__ import annotations
-
 import json
 import re
 import tracemalloc
-from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -33,12 +30,12 @@ def put(directory: Path, data: bytes) -> str:
     return str(path)
 
 
-def test_exit_code_0_if_all_rules_hold(tmp_path: Path) -> None:
+def test_exit_code_0_if_all_rules_hold(tmp_path):
     out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 4 of 11 rules; 7 were not checked (50 blocks in 10 rounds)" in out
 
 
-def test_exit_code_1_for_a_violation(tmp_path: Path) -> None:
+def test_exit_code_1_for_a_violation(tmp_path):
     out = run(tmp_path, put(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
     assert "violates order" in out
     assert f"Broken promise: {PROMISES['order']}." in out
@@ -52,36 +49,36 @@ def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
         assert re.search(rf"{promise_of(name)}:\n(    .*\n)*    {name} +{rule.checks}\n", help_)
 
 
-def test_exit_code_2_for_an_invalid_option(tmp_path: Path) -> None:
+def test_exit_code_2_for_an_invalid_option(tmp_path):
     run(tmp_path, put(tmp_path, b""), "--nonsense", code=2)
 
 
-def test_exit_code_3_for_an_empty_file(tmp_path: Path) -> None:
+def test_exit_code_3_for_an_empty_file(tmp_path):
     out = run(tmp_path, put(tmp_path, b""), code=3).stdout
     assert "is empty, so there is nothing to check" in out
 
 
-def test_exit_code_4_for_an_unreadable_file(tmp_path: Path) -> None:
+def test_exit_code_4_for_an_unreadable_file(tmp_path):
     for name in (str(tmp_path / "none.txt"), str(tmp_path)):
         done = run(tmp_path, name, code=4)
         assert (done.stdout, name in done.stderr) == ("", True)
     assert "nowhere" in run(tmp_path, put(tmp_path, b""), "--history", "nowhere", code=4).stderr
 
 
-def test_the_default_is_the_projects_file(tmp_path: Path) -> None:
+def test_the_default_is_the_projects_file(tmp_path):
     (tmp_path / "shared_data").mkdir()
     put(tmp_path / "shared_data", file_of(ROUNDS))
     run(tmp_path)
 
 
-def test_histories_next_to_the_file_are_found(tmp_path: Path) -> None:
+def test_histories_next_to_the_file_are_found(tmp_path):
     (tmp_path / "history").mkdir()
     write_histories(tmp_path / "history", ROUNDS)
     out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 8 of 11 rules; not checked: one-writer, majority, agreement" in out
 
 
-def test_votes_are_read_from_a_file_or_a_directory(tmp_path: Path) -> None:
+def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
     (tmp_path / "logs").mkdir()
     for node, log in logs_of(ROUNDS).items():
         (tmp_path / "logs" / f"cluster_sync_{node + 1}.log").write_bytes(b"".join(map(encode, log)))
@@ -92,7 +89,7 @@ def test_votes_are_read_from_a_file_or_a_directory(tmp_path: Path) -> None:
         assert "passes 6 of 11 rules" in out
 
 
-def test_json_lines(tmp_path: Path) -> None:
+def test_json_lines(tmp_path):
     out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--json").stdout
     lines = [json.loads(line) for line in out.splitlines()]
     assert len(lines) == 12
@@ -111,7 +108,7 @@ def test_json_lines(tmp_path: Path) -> None:
         (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
     ],
 )
-def test_a_copy_is_judged_by_what_it_says(tmp_path: Path, change: Callable[[str], bytes], difference: str) -> None:
+def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     write_histories(tmp_path, ROUNDS)
     file = put(tmp_path, change(file_of(ROUNDS).decode()))
     out = run(tmp_path, file, "--history", str(tmp_path)).stdout
@@ -121,18 +118,18 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path: Path, change: Callable[[str]
     assert "This copy" not in run(tmp_path, file, code=None).stdout
 
 
-def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path: Path) -> None:
+def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
     text = closed((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
     out = run(tmp_path, put(tmp_path, text), code=1).stdout
     assert "violates order (" in out
 
 
-def test_self_test(tmp_path: Path) -> None:
+def test_self_test(tmp_path):
     out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--self-test").stdout
     assert "MISSED" not in out
 
 
-def test_memory_does_not_grow_with_the_file(tmp_path: Path) -> None:
+def test_memory_does_not_grow_with_the_file(tmp_path):
     peaks = []
     for count in (6_000, 60_000):
         rounds = (closed((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
@@ -144,7 +141,7 @@ def test_memory_does_not_grow_with_the_file(tmp_path: Path) -> None:
     assert peaks[1] < peaks[0] * 1.2
 
 
-def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path: Path) -> None:
+def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
     """The run knows how much of its own histories the file covers, which says nothing about others of the same name."""
     (kept, other) = (tmp_path / name for name in ("2026-11-24T00-00-00Z", "other"))
     for place in (kept / "history", other):

@@ -1,7 +1,5 @@
 """The rule `copies`: of any two copies of the file, one is a prefix of the other."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -22,7 +20,7 @@ def judged(directory: Path, *copies: bytes) -> Verdict:
     return report.verdicts[-1]
 
 
-def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path: Path) -> None:
+def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, data[:40], b"", data)
     assert (verdict.rule, verdict.status) == ("copies", Status.PASS)
@@ -31,7 +29,7 @@ def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("odd", [0, 2], ids=["the judged one", "another one"])
-def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path: Path, odd: int) -> None:
+def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path, odd):
     data = file_of(ROUNDS)
     copies = [data] * 3
     at = data.index(b"Container 1") + len(b"Container ")
@@ -43,17 +41,17 @@ def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path: Pat
     assert (place.line, place.text, place.source) == (3, "Container 7 ", f"node {odd}")
 
 
-def test_rule_71_of_two_copies_nobody_knows_which_is_right(tmp_path: Path) -> None:
+def test_rule_71_of_two_copies_nobody_knows_which_is_right(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, b"X" + data[1:])
     assert verdict.counterexample.what == "the copies of node 0, node 1 differ at byte 0"
 
 
-def test_the_rule_is_left_out_where_the_nodes_share_one_file(tmp_path: Path) -> None:
+def test_the_rule_is_left_out_where_the_nodes_share_one_file(tmp_path):
     assert "copies" not in verdicts(tmp_path, file_of(ROUNDS))
 
 
-def test_the_self_test_damages_a_copy(tmp_path: Path) -> None:
+def test_the_self_test_damages_a_copy(tmp_path):
     path = tmp_path / "output.txt"
     path.write_bytes(file_of(ROUNDS))
     result = self_test(path, Evidence(copies={0: path, 1: path, 2: path}))

@@ -1,11 +1,7 @@
 """`framing`, `order`, `session-order` and `complete`: valid files, and each damage that violates them."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
-from verify_maker import Row, blocks, closed, failed, file_of, good_rounds, report, verdicts
+from verify_maker import blocks, closed, failed, file_of, good_rounds, report, verdicts
 
 from node_runtime.protocol.blocks import SEPARATOR, render_block
 from votesync_cli.verify.verdict import Status
@@ -21,7 +17,7 @@ Mensagem: client 1 time: 638613 - message: 3
 """  # noqa: W291  # the blank at the end belongs to the format
 
 
-def test_the_sample_of_the_readme_passes(tmp_path: Path) -> None:
+def test_the_sample_of_the_readme_passes(tmp_path):
     rules = verdicts(tmp_path, SEED)
     assert [rules[rule].status for rule in ("framing", "order", "session-order", "complete")] == [Status.PASS] * 4
 
@@ -36,7 +32,7 @@ def test_the_sample_of_the_readme_passes(tmp_path: Path) -> None:
         ([(1, "b", 5, "1"), (1, "a", 5, "1")], "session"),
     ],
 )
-def test_a_violation_of_order_has_both_blocks(tmp_path: Path, rows: list[Row], part: str) -> None:
+def test_a_violation_of_order_has_both_blocks(tmp_path, rows, part):
     verdict = verdicts(tmp_path, closed((0, "z", 1, "1")) + closed(*rows))["order"]
     assert verdict.status is Status.FAIL
     assert f"has a smaller {part}" in verdict.counterexample.what
@@ -54,11 +50,11 @@ VALID = {
 
 
 @pytest.mark.parametrize("name", VALID)
-def test_order_accepts(tmp_path: Path, name: str) -> None:
+def test_order_accepts(tmp_path, name):
     assert not failed(verdicts(tmp_path, VALID[name]))
 
 
-def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path: Path) -> None:
+def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path):
     rules = verdicts(tmp_path, closed((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
     assert rules["order"].detail == "3 blocks to be sorted by time, node id and session within their rounds"
     assert rules["session-order"].detail == "2 sessions should ascend by one"
@@ -66,7 +62,7 @@ def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path: Pa
     assert [nothing[rule].detail for rule in ("order", "session-order", "complete")] == ["", "", ""]
 
 
-def test_order_is_checked_across_chunk_boundaries(tmp_path: Path) -> None:
+def test_order_is_checked_across_chunk_boundaries(tmp_path):
     rows = [(0, "a", 100_000 + n, str(n)) for n in range(1, 5000)]
     assert not failed(verdicts(tmp_path, closed(*rows)))
     rows[2500:] = [(0, "a", 5, str(n)) for n in range(2501, 5000)]
@@ -84,7 +80,7 @@ def test_order_is_checked_across_chunk_boundaries(tmp_path: Path) -> None:
         (["7", "8", "10"], "9 is missing"),
     ],
 )
-def test_session_order_finds_gaps_and_repeats(tmp_path: Path, texts: list[str], why: str) -> None:
+def test_session_order_finds_gaps_and_repeats(tmp_path, texts, why):
     data = b"".join(closed((0, "a", 5, text), (1, "b", 6, "5" if n else "4")) for n, text in enumerate(texts[:2]))
     data += closed((0, "a", 7, texts[2]))
     verdict = verdicts(tmp_path, data)["session-order"]
@@ -94,13 +90,13 @@ def test_session_order_finds_gaps_and_repeats(tmp_path: Path, texts: list[str], 
     assert verdict.counterexample.places[0].line < verdict.counterexample.places[1].line
 
 
-def test_session_order_finds_the_previous_block_in_an_earlier_chunk(tmp_path: Path) -> None:
+def test_session_order_finds_the_previous_block_in_an_earlier_chunk(tmp_path):
     rows = [[(0, "a", 1, "1")], *[[(1, "b", 2, str(n))] for n in range(1, 4000)], [(0, "a", 3, "3")]]
     verdict = verdicts(tmp_path, file_of(rows))["session-order"]
     assert [place.line for place in verdict.counterexample.places] == [1, 4000 * 3 + 1]
 
 
-def test_session_order_ignores_non_numeric_texts(tmp_path: Path) -> None:
+def test_session_order_ignores_non_numeric_texts(tmp_path):
     rules = verdicts(tmp_path, closed((0, "a", 5, "hello"), (1, "b", 6, "1")) + closed((0, "a", 5, "7"), (1, "b", 6, "2")))
     assert rules["session-order"].status is Status.PASS
     assert "1 session with non-numeric texts" in rules["session-order"].detail
@@ -108,39 +104,39 @@ def test_session_order_ignores_non_numeric_texts(tmp_path: Path) -> None:
     assert alone["session-order"].status is Status.NOT_CHECKED
 
 
-def test_session_order_ignores_numbers_typed_by_people(tmp_path: Path) -> None:
+def test_session_order_ignores_numbers_typed_by_people(tmp_path):
     rounds = closed((0, "send-1f", 5, "7"), (1, "b", 6, "1")), closed((0, "send-1f", 5, "3"), (1, "b", 6, "2"))
     rules = verdicts(tmp_path, b"".join(rounds))
     assert rules["session-order"].status is Status.PASS
     assert rules["session-order"].detail.startswith("1 session ")
 
 
-def test_session_order_treats_a_long_number_as_text(tmp_path: Path) -> None:
+def test_session_order_treats_a_long_number_as_text(tmp_path):
     rules = verdicts(tmp_path, closed((0, "a", 5, "1"), (0, "a", 6, "2" * 6000)))
     assert rules["session-order"].status is Status.NOT_CHECKED
 
 
 @pytest.mark.parametrize("cut", [1, 20, 57, 58, 60, 90, 120])
-def test_complete_fails_for_a_truncated_file(tmp_path: Path, cut: int) -> None:
+def test_complete_fails_for_a_truncated_file(tmp_path, cut):
     rules = verdicts(tmp_path, file_of(good_rounds(3))[:-cut])
     assert failed(rules) == {"complete"}
 
 
-def test_garbage_fails_framing_and_leaves_the_other_rules_unchecked(tmp_path: Path) -> None:
+def test_garbage_fails_framing_and_leaves_the_other_rules_unchecked(tmp_path):
     result = report(tmp_path, bytes(range(256)) * 1000)
     assert result.exit_code == 1
     assert {v.rule for v in result.verdicts if v.status is Status.PASS} == set()
     assert result.verdicts[0].status is Status.FAIL
 
 
-def test_the_text_shows_line_numbers_and_blocks(tmp_path: Path) -> None:
+def test_the_text_shows_line_numbers_and_blocks(tmp_path):
     text = text_of(report(tmp_path, closed((0, "a", 9, "1"), (1, "b", 5, "1"))).page)
     assert "  1 | Container 0 \n" in text
     assert "  4 | Mensagem: client b time: 5 - message: 1" in text
     assert "violates order" in text
 
 
-def test_json_has_one_line_per_rule_and_a_summary(tmp_path: Path) -> None:
+def test_json_has_one_line_per_rule_and_a_summary(tmp_path):
     lines = list(report(tmp_path, closed((0, "a", 9, "1"), (1, "b", 5, "1"))).to_json())
     assert [line.get("rule") for line in lines][:4] == ["framing", "order", "session-order", "complete"]
     assert lines[-1]["verdict"] == "FAIL"

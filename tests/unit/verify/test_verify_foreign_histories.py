@@ -1,7 +1,5 @@
 """Histories that somebody else's client kept, in the format of docs/PROTOCOL.md: other spellings, names, files and clocks."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any
@@ -45,7 +43,7 @@ def passed(rules: dict[str, Verdict]) -> bool:
     return [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
-def test_several_sessions_in_a_file(tmp_path: Path) -> None:
+def test_several_sessions_in_a_file(tmp_path):
     lines = [*both("till:1", range(1, 9)), *both("till:2", range(1, 9), 1, 60)]
     path = put(tmp_path / "shop.jsonl", begins("till:1"), begins("till:2"), *lines)
     assert passed(verdicts(tmp_path, file_of(ROUNDS), [path]))
@@ -53,7 +51,7 @@ def test_several_sessions_in_a_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path: Path, order: int) -> None:
+def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path, order):
     names = ("a.jsonl", "b.jsonl")[::order]
     again = {"event": "resend", "session": "till:1", "from": 5, "to": 5, "node": 2, "mono": 520}
     lines = both("till:1", range(1, 9))
@@ -66,14 +64,14 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path: Path, or
     assert "message 5 of session till:1" in rules["no-loss"].counterexample.what
 
 
-def test_the_last_line_needs_no_newline(tmp_path: Path) -> None:
+def test_the_last_line_needs_no_newline(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     path.write_text(path.read_text().removesuffix("\n"))
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
     assert failed(verdicts(tmp_path, closed((0, "b", 51, "x")), [path])) == {"no-loss"}
 
 
-def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path: Path) -> None:
+def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     half = json.dumps(sent("a", 2, "{"))[:-20]
     path.write_text(path.read_text() + half + json.dumps(begins("a", 2, ts=2.0)) + "\n" + json.dumps(sent("a", 2, "y")))
@@ -81,7 +79,7 @@ def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path: 
     assert passed(verdicts(tmp_path, data, [path]))
 
 
-def test_without_done_what_was_sent_last_may_be_missing(tmp_path: Path) -> None:
+def test_without_done_what_was_sent_last_may_be_missing(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     rules = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
     assert not failed(rules)
@@ -92,7 +90,7 @@ def test_without_done_what_was_sent_last_may_be_missing(tmp_path: Path) -> None:
     ("sent_at", "boots", "status"),
     [(160, "xx", "FAIL"), (140, "xx", "PASS"), (160, "xy", "NOT CHECKED"), (160, "", "NOT CHECKED")],
 )
-def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tmp_path: Path, sent_at, boots, status) -> None:
+def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tmp_path, sent_at, boots, status):
     """`a` is acknowledged at 150, and stands behind `b`. Clocks of two boots, or without a name, are not compared."""
     heads = [begins(name, boot=boot) for name, boot in zip("ab", boots, strict=False)]
     a = put(tmp_path / "a.jsonl", *heads[:1], sent("a", 1, "x"), answer("a", 1))
@@ -114,9 +112,7 @@ def taken_number(directory: Path, *, together: bool) -> list[Path]:
 
 @pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize(("held", "lost"), [("mine", "yours"), ("yours", "mine")])
-def test_promise_1_another_message_stands_under_an_acknowledged_number(
-    tmp_path: Path, held: str, lost: str, together: bool
-) -> None:
+def test_promise_1_another_message_stands_under_an_acknowledged_number(tmp_path, held, lost, together):
     data = closed((0, "a", 51, "x")) + closed((0, "a", 52, held))
     rules = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
     assert failed(rules) == {"no-loss"}
@@ -129,7 +125,7 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(
     assert (block.line, block.source) == (4, "")
 
 
-def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path: Path) -> None:
+def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done"))
     rules = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
     assert failed(rules) == {"no-loss", "no-invention"}
@@ -138,7 +134,7 @@ def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_pa
 
 
 @pytest.mark.parametrize("refused", ["bad_text", "conflict"])
-def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path: Path, refused: str) -> None:
+def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path, refused):
     lines = [begins("a"), sent("a", 1, "x\ty"), answer("a", 1, "fail", code=refused), sent("a", 1, "x y"), answer("a", 1)]
     path = put(tmp_path / "h.jsonl", *lines)
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x y")), [path]))
@@ -146,14 +142,14 @@ def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path: Path, 
     assert "no-loss" in failed(rules)
 
 
-def test_a_conflict_leaves_the_message_that_had_the_number(tmp_path: Path) -> None:
+def test_a_conflict_leaves_the_message_that_had_the_number(tmp_path):
     lines = [begins("a"), sent("a", 1, "x"), answer("a", 1), sent("a", 1, "y"), answer("a", 1, "fail", code="conflict")]
     path = put(tmp_path / "h.jsonl", *lines)
     assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
     assert failed(verdicts(tmp_path, closed((0, "a", 51, "y")), [path])) == {"no-loss"}
 
 
-def test_the_same_message_sent_again_through_another_node_is_one(tmp_path: Path) -> None:
+def test_the_same_message_sent_again_through_another_node_is_one(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3), answer("a", 1))
     assert passed(verdicts(tmp_path, closed((3, "a", 51, "x")), [path]))
 
@@ -161,7 +157,7 @@ def test_the_same_message_sent_again_through_another_node_is_one(tmp_path: Path)
 # --- while the cluster runs ---
 
 
-def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(tmp_path: Path) -> None:
+def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(tmp_path):
     """By the place in the history, for its clock may be anybody's."""
     lines = [begins("a", boot="mine"), sent("a", 1, "x"), answer("a", 1), sent("a", 2, "y"), answer("a", 2)]
     path, output = put(tmp_path / "h.jsonl", *lines), tmp_path / "output.txt"

@@ -1,9 +1,5 @@
 """`no-loss`, `no-duplicate`, `no-invention`, `real-time`: the right rule detects each damage (promises 1, 2, 3 and 5)."""
 
-from __future__ import annotations
-
-from pathlib import Path
-
 import pytest
 from verify_maker import (
     Row,
@@ -27,24 +23,24 @@ ROUNDS = good_rounds(40)
 BLOCK = blocks((1, "1", 1029, "20"))
 
 
-def test_a_good_run_passes(tmp_path: Path) -> None:
+def test_a_good_run_passes(tmp_path):
     rules = verdicts(tmp_path, file_of(ROUNDS), write_histories(tmp_path, ROUNDS))
     assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
-def test_without_histories_the_rules_name_the_missing_evidence(tmp_path: Path) -> None:
+def test_without_histories_the_rules_name_the_missing_evidence(tmp_path):
     rules = verdicts(tmp_path, file_of(ROUNDS))
     assert {rules[rule].status for rule in HISTORY_RULES} == {Status.NOT_CHECKED}
     assert "--history" in rules["no-loss"].needs
 
 
-def test_non_numeric_texts_pass(tmp_path: Path) -> None:
+def test_non_numeric_texts_pass(tmp_path):
     rounds: list[list[Row]] = [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]
     rules = verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds))
     assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
-def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path: Path) -> None:
+def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path):
     """Any program may send to a node, and what it sends may be temperatures."""
     strange = closed((1, "probe", 900_000, "17"), (1, "probe", 900_001, "19"), (1, "probe", 900_002, "17"))
     data = file_of(ROUNDS) + strange
@@ -73,7 +69,7 @@ def with_block(new: bytes) -> bytes:
         (BLOCK[:-10] + b"\n", {"no-loss", "session-order"}),
     ],
 )
-def test_each_damage_is_caught(tmp_path: Path, damaged: bytes, rules: set[str]) -> None:
+def test_each_damage_is_caught(tmp_path, damaged, rules):
     by_rule = verdicts(tmp_path, with_block(damaged), write_histories(tmp_path, ROUNDS))
     assert failed(by_rule) == rules
     for rule in rules:
@@ -83,14 +79,14 @@ def test_each_damage_is_caught(tmp_path: Path, damaged: bytes, rules: set[str]) 
         assert by_rule[rule].violations == 1
 
 
-def test_a_distant_duplicate_shows_both_lines(tmp_path: Path) -> None:
+def test_a_distant_duplicate_shows_both_lines(tmp_path):
     data = file_of(ROUNDS) + closed((1, "1", 1029, "20"))
     shown = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))["no-duplicate"].counterexample
     assert [place.line for place in shown.places] == [7 * 19 + 3, 7 * 40 + 1]
     assert shown.places[0].text == shown.places[1].text
 
 
-def test_two_messages_with_the_same_time_and_text_are_not_duplicates(tmp_path: Path) -> None:
+def test_two_messages_with_the_same_time_and_text_are_not_duplicates(tmp_path):
     rounds: list[list[Row]] = [[(0, "a", 5, "same"), (0, "a", 5, "same")]] * 3
     path = write_histories(tmp_path, rounds)
     assert not failed(verdicts(tmp_path, file_of(rounds), path))
@@ -98,7 +94,7 @@ def test_two_messages_with_the_same_time_and_text_are_not_duplicates(tmp_path: P
     assert failed(verdicts(tmp_path, file_of(rounds[:2]), path)) == {"no-loss"}
 
 
-def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path: Path) -> None:
+def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path):
     lines = history_lines(ROUNDS, "1")
     last = [line for line in lines if line["event"] == "ok"][-1]
     lines.remove(last)
@@ -110,7 +106,7 @@ def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path: 
     assert not failed(verdicts(tmp_path, data.replace(blocks(ROUNDS[-1][1]), b""), [path, *others]))
 
 
-def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path: Path) -> None:
+def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path):
     lines = history_lines(ROUNDS, "1")
     last = [line for line in lines if line["event"] == "ok"][-1]
     lines[lines.index(last)] = {"event": "fail", "session": "1", "seq": last["seq"], "code": "bad_text", "mono": 10**9}
@@ -118,7 +114,7 @@ def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path
     assert failed(rules) == {"no-invention"}
 
 
-def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path: Path) -> None:
+def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path):
     data = with_block(blocks((2, "1", 1029, "20")))
     lines = history_lines(ROUNDS, "1")
     lines.insert(-1, {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 2, "mono": 5})
@@ -127,7 +123,7 @@ def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path: Pat
     assert failed(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)])) == {"no-invention"}
 
 
-def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path: Path) -> None:
+def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path):
     paths = write_histories(tmp_path, ROUNDS)[:2]
     rules = verdicts(tmp_path, file_of(ROUNDS), paths)
     assert rules["no-invention"].status is Status.NOT_CHECKED
@@ -136,20 +132,20 @@ def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path: Path)
     assert rules["no-loss"].status is Status.PASS
 
 
-def test_an_invented_block_of_a_known_session_fails(tmp_path: Path) -> None:
+def test_an_invented_block_of_a_known_session_fails(tmp_path):
     rules = verdicts(tmp_path, file_of(ROUNDS) + closed((1, "1", 5, "41")), write_histories(tmp_path, ROUNDS))
     assert failed(rules) == {"no-invention"}
     assert rules["no-invention"].counterexample.places[0].line == 7 * 40 + 1
 
 
-def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path: Path) -> None:
+def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path):
     path = write_history(tmp_path / "h.jsonl", history_lines(ROUNDS[:20], "1")[:-1])
     rules = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
     assert not failed(rules)
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
-def test_promise_5_shows_both_blocks(tmp_path: Path) -> None:
+def test_promise_5_shows_both_blocks(tmp_path):
     data = closed(*ROUNDS[1]) + closed(*ROUNDS[0]) + file_of(ROUNDS[2:])
     rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
     assert {"session-order", "real-time"} <= failed(rules)
@@ -157,13 +153,13 @@ def test_promise_5_shows_both_blocks(tmp_path: Path) -> None:
     assert [place.line for place in shown.places] == [1, 8]
 
 
-def test_an_empty_file_with_acknowledged_messages_is_a_loss(tmp_path: Path) -> None:
+def test_an_empty_file_with_acknowledged_messages_is_a_loss(tmp_path):
     result = report(tmp_path, b"", write_histories(tmp_path, ROUNDS))
     assert result.exit_code == 1
     assert [verdict.rule for verdict in result.failed] == ["no-loss"]
 
 
-def test_the_fast_and_the_careful_check_agree(tmp_path: Path) -> None:
+def test_the_fast_and_the_careful_check_agree(tmp_path):
     """With two boots no run is proven in bulk; the results must be the same."""
     paths = write_histories(tmp_path, ROUNDS)
     data = with_block(blocks((1, "1", 1029, "21x"))).replace(blocks(ROUNDS[5][2]), b"")
@@ -176,7 +172,7 @@ def test_the_fast_and_the_careful_check_agree(tmp_path: Path) -> None:
     ]
 
 
-def test_histories_may_have_torn_lines_and_escapes(tmp_path: Path) -> None:
+def test_histories_may_have_torn_lines_and_escapes(tmp_path):
     path = write_history(tmp_path / "h.jsonl", history_lines([[(0, "a", 5, 'say "hi"')], [(0, "a", 6, "x")]], "a"))
     path.write_bytes(path.read_bytes() + b'{"event":"invoke","session":"a","se')
     history = read_histories([path]).sessions[b"a"]
@@ -184,7 +180,7 @@ def test_histories_may_have_torn_lines_and_escapes(tmp_path: Path) -> None:
     assert [history.was_acked(0), history.was_acked(1)] == [True, True]
 
 
-def test_a_killed_client_continues_the_same_history(tmp_path: Path) -> None:
+def test_a_killed_client_continues_the_same_history(tmp_path):
     lines = history_lines(ROUNDS, "1")
     middle = len(lines) // 2
     again = {"event": "begin", "session": "1", "from": 1, "to": 40, "boot": "b", "mono": 1, "ts": 3.0}
@@ -194,7 +190,7 @@ def test_a_killed_client_continues_the_same_history(tmp_path: Path) -> None:
     assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
-def test_numbers_used_by_another_program_are_not_checked(tmp_path: Path) -> None:
+def test_numbers_used_by_another_program_are_not_checked(tmp_path):
     """A batch that begins behind a gap: the session was used by `send` meanwhile. A gap inside a batch is another thing."""
     rounds: list[list[Row]] = [[(0, "a", 5 + n, str(n))] for n in range(1, 9)]
     lines = history_lines(rounds, "a")
@@ -211,7 +207,7 @@ def test_numbers_used_by_another_program_are_not_checked(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("value", [None, "x", [], -1, 10**30, 2**62, True, {"a": 1}])
 @pytest.mark.parametrize("field", ["seq", "time", "text", "node", "mono", "from", "to", "boot", "session", "event"])
-def test_hostile_fields_do_no_harm(tmp_path: Path, field: str, value: object) -> None:
+def test_hostile_fields_do_no_harm(tmp_path, field, value):
     lines = history_lines(ROUNDS[:3], "1")
     lines.insert(3, {"event": "resend", "session": "1", "from": 1, "to": 1, "node": 1, "mono": 5})
     for damaged in range(len(lines)):
@@ -220,7 +216,7 @@ def test_hostile_fields_do_no_harm(tmp_path: Path, field: str, value: object) ->
         assert rules["framing"].status is Status.PASS
 
 
-def test_an_acknowledgement_after_a_reboot_says_nothing_about_the_time(tmp_path: Path) -> None:
+def test_an_acknowledgement_after_a_reboot_says_nothing_about_the_time(tmp_path):
     begin, invoke, ok, _ = history_lines(ROUNDS[:1], "1")
     path = write_history(tmp_path / "h.jsonl", [begin, invoke, begin | {"boot": "next"}, ok])
     assert list(read_histories([path]).sessions[b"1"].acked) == [NEVER - 1]

@@ -1,7 +1,5 @@
 """`agreement`: the journals of all nodes compared with each other and with the file."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence
@@ -60,7 +58,7 @@ def five(directory: Path, decided: int = 10, synced: int = 0) -> list[Round]:
     return rounds
 
 
-def test_equal_journals_and_their_rendering_pass(tmp_path: Path) -> None:
+def test_equal_journals_and_their_rendering_pass(tmp_path):
     five(tmp_path)
     verdict = judged(tmp_path, file_of(ROUNDS))
     assert verdict.status is Status.PASS
@@ -68,18 +66,18 @@ def test_equal_journals_and_their_rendering_pass(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 100, 300, 500])
-def test_the_file_may_be_behind(tmp_path: Path, size: int) -> None:
+def test_the_file_may_be_behind(tmp_path, size):
     five(tmp_path)
     assert judged(tmp_path, file_of(ROUNDS)[:size]).status is Status.PASS
 
 
-def test_the_file_must_contain_what_is_known_to_be_fsynced(tmp_path: Path) -> None:
+def test_the_file_must_contain_what_is_known_to_be_fsynced(tmp_path):
     rounds = five(tmp_path, synced=8)
     assert judged(tmp_path, file_of(ROUNDS)[: rounds[7].end]).status is Status.PASS
     assert judged(tmp_path, file_of(ROUNDS)[: rounds[7].end - 1]).status is Status.FAIL
 
 
-def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path: Path) -> None:
+def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
     rounds = chain(ROUNDS)
     for node in range(3):
         write(tmp_path, node, rounds, 10, synced=5 if node == 2 else 10)
@@ -88,7 +86,7 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path: Path) -> No
         path.write_bytes(file_of(ROUNDS[:5] if node == 2 else ROUNDS))
     evidence = Evidence(journals=journal_dirs(tmp_path), copies=copies)
 
-    def status() -> Status:
+    def status():
         return next(verdict.status for verdict in check(copies[2], evidence).verdicts if verdict.rule == "agreement")
 
     assert status() is Status.PASS
@@ -96,7 +94,7 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path: Path) -> No
     assert status() is Status.FAIL
 
 
-def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahead(tmp_path: Path) -> None:
+def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahead(tmp_path):
     rounds = five(tmp_path, synced=10)
     path = tmp_path / "output.txt"
     path.write_bytes(file_of(ROUNDS))
@@ -106,13 +104,13 @@ def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahea
     assert isinstance(self_test(path, evidence), Report)
 
 
-def test_rule_23_the_hint_may_be_behind_what_was_decided(tmp_path: Path) -> None:
+def test_rule_23_the_hint_may_be_behind_what_was_decided(tmp_path):
     five(tmp_path, decided=2)
     assert judged(tmp_path, file_of(ROUNDS)).status is Status.PASS
     assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL, "and is checked"
 
 
-def test_a_changed_byte_is_shown_with_its_line(tmp_path: Path) -> None:
+def test_a_changed_byte_is_shown_with_its_line(tmp_path):
     five(tmp_path)
     data = bytearray(file_of(ROUNDS))
     at = data.index(b"time: 1013")
@@ -125,14 +123,14 @@ def test_a_changed_byte_is_shown_with_its_line(tmp_path: Path) -> None:
     assert "time: 1013" in verdict.counterexample.places[1].text
 
 
-def test_bytes_that_are_in_no_journal_are_detected(tmp_path: Path) -> None:
+def test_bytes_that_are_in_no_journal_are_detected(tmp_path):
     five(tmp_path)
     verdict = judged(tmp_path, file_of(ROUNDS) + closed((0, "0", 5, "11")))
     assert verdict.status is Status.FAIL
     assert verdict.counterexample.places[0].line == 7 * 10 + 1
 
 
-def test_bytes_that_only_a_minority_has_are_detected(tmp_path: Path) -> None:
+def test_bytes_that_only_a_minority_has_are_detected(tmp_path):
     rounds = chain(ROUNDS)
     for node in range(5):
         write(tmp_path, node, rounds if node < 2 else rounds[:9], 9)
@@ -148,7 +146,7 @@ def _listed(rounds: list[Round], voters: int) -> list[Round]:
 
 
 @pytest.mark.parametrize("voters", [0, 1, 2, 3])
-def test_only_members_make_a_majority(tmp_path: Path, voters: int) -> None:
+def test_only_members_make_a_majority(tmp_path, voters):
     """A cluster of one node is to grow to three; the first one has rounds that the others are still to get."""
     rounds = _listed(chain(ROUNDS), voters) if voters else chain(ROUNDS)
     for node in range(3):
@@ -156,7 +154,7 @@ def test_only_members_make_a_majority(tmp_path: Path, voters: int) -> None:
     assert judged(tmp_path, file_of(ROUNDS)).status is (Status.PASS if voters < 2 else Status.FAIL)
 
 
-def test_different_decisions_are_detected(tmp_path: Path) -> None:
+def test_different_decisions_are_detected(tmp_path):
     rounds = chain(ROUNDS)
     other = chain([[(0, "0", 7, "x")]], after=rounds[4], term=2)
     for node in range(5):
@@ -167,14 +165,14 @@ def test_different_decisions_are_detected(tmp_path: Path) -> None:
     assert "3" in verdict.counterexample.what
 
 
-def test_replaced_rounds_are_ignored(tmp_path: Path) -> None:
+def test_replaced_rounds_are_ignored(tmp_path):
     rounds = chain(ROUNDS)
     for node in range(5):
         write(tmp_path, node, rounds, 10, cut=chain([[(0, "0", 7, "x")]] * 12) if node == 3 else ())
     assert judged(tmp_path, file_of(ROUNDS)).status is Status.PASS
 
 
-def test_an_unreadable_journal_is_reported(tmp_path: Path) -> None:
+def test_an_unreadable_journal_is_reported(tmp_path):
     five(tmp_path)
     (tmp_path / "cluster_sync_4" / "journal" / "00000001.log").write_bytes(b"\0" * 65536)
     verdict = judged(tmp_path, file_of(ROUNDS))
@@ -183,7 +181,7 @@ def test_an_unreadable_journal_is_reported(tmp_path: Path) -> None:
     assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL
 
 
-def test_journals_are_not_modified(tmp_path: Path) -> None:
+def test_journals_are_not_modified(tmp_path):
     five(tmp_path)
     files = sorted(path for path in tmp_path.rglob("*") if path.is_file())
     for path in files:

@@ -1,7 +1,5 @@
 """The reader: every byte is accounted for, lines are numbered, and memory stays small."""
 
-from __future__ import annotations
-
 import io
 import tracemalloc
 
@@ -59,7 +57,7 @@ rows = st.tuples(st.integers(0, 63), st.sampled_from(["0", "c2", "t0-ab-1"]), st
 
 
 @given(st.lists(st.lists(rows, min_size=1, max_size=5), max_size=8))
-def test_the_reader_reads_what_nodes_write(rounds: list[list[tuple[int, str, int, str]]]) -> None:
+def test_the_reader_reads_what_nodes_write(rounds):
     data = file_of(rounds)
     _, faults, end = pieces(data)
     assert not faults
@@ -69,7 +67,7 @@ def test_the_reader_reads_what_nodes_write(rounds: list[list[tuple[int, str, int
 
 
 @given(st.lists(st.lists(rows, min_size=1, max_size=5), min_size=1, max_size=6), st.data())
-def test_no_damaged_byte_is_missed(rounds: list[list[tuple[int, str, int, str]]], data: st.DataObject) -> None:
+def test_no_damaged_byte_is_missed(rounds, data):
     whole = file_of(rounds)
     at = data.draw(st.integers(0, len(whole) - 1))
     damaged = whole[:at] + b"\x00" + whole[at + 1 :]
@@ -79,9 +77,9 @@ def test_no_damaged_byte_is_missed(rounds: list[list[tuple[int, str, int, str]]]
 
 
 @pytest.mark.parametrize("size", [1, 7, 64, 100, 1000])
-def test_chunk_boundaries_do_not_affect_the_result(size: int) -> None:
+def test_chunk_boundaries_do_not_affect_the_result(size):
     class Drip(io.BytesIO):
-        def read(self, wanted: int | None = -1) -> bytes:
+        def read(self, wanted=-1):
             return super().read(size)
 
     data = file_of(good_rounds(20)) + b"garbage\n" + closed((1, "é", 5, "x y")) + closed((1, "c", 5, "é"))
@@ -109,7 +107,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size: int) -> None:
         (b"Container 1 \nMensagem: client 1 time: 5 - message: " + b"a" * 200000 + b"\n" + SEPARATOR, 1, "without its"),
     ],
 )
-def test_errors_have_their_line_number(data: bytes, line: int, what: str) -> None:
+def test_errors_have_their_line_number(data, line, what):
     _, faults, _ = pieces(data)
     assert faults
     assert faults[0].line == line
@@ -126,28 +124,28 @@ def test_errors_have_their_line_number(data: bytes, line: int, what: str) -> Non
         ("client 2 time: " + "9" * 5000 + " - message: 1", (b"", b"", b"client 2 time: " + b"9" * 5000 + b" - message: 1")),
     ],
 )
-def test_bodies(body: str, columns: tuple[bytes, bytes, bytes]) -> None:
+def test_bodies(body, columns):
     runs, faults, _ = pieces(f"Container 2 \nMensagem: {body}\n".encode() + SEPARATOR)
     assert not faults
     assert (runs[0].sessions[0], runs[0].times[0], runs[0].texts[0]) == columns
 
 
 @pytest.mark.parametrize("cut", range(1, len(closed((1, "a", 5, "1")))))
-def test_a_truncated_file_is_well_formed_but_incomplete(cut: int) -> None:
+def test_a_truncated_file_is_well_formed_but_incomplete(cut):
     data = closed((1, "a", 5, "1"))
     _, faults, end = pieces(data[:-cut])
     assert not faults
     assert end.torn is not None or end.open_line == 1
 
 
-def test_a_line_of_64_mib_is_skipped_without_buffering_it() -> None:
+def test_a_line_of_64_mib_is_skipped_without_buffering_it():
     class Long(io.RawIOBase):
         """Good blocks, a line without end, good blocks."""
 
-        def __init__(self) -> None:
+        def __init__(self):
             self.parts = [closed((1, "a", 5, "1"))] + [b"x" * 65536] * 1024 + [b"\n" + closed((1, "a", 6, "2"))]
 
-        def read(self, size: int = -1) -> bytes:
+        def read(self, size=-1):
             return self.parts.pop(0) if self.parts else b""
 
     stream = Long()
@@ -161,7 +159,7 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it() -> None:
     assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK
 
 
-def test_a_large_garbage_file_has_one_error_per_chunk() -> None:
+def test_a_large_garbage_file_has_one_error_per_chunk():
     _, faults, end = pieces(b"lorem ipsum\n" * 100_000)
     assert sum(fault.count for fault in faults) == 100_000
     assert len(faults) < 100

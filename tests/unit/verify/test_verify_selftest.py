@@ -1,7 +1,5 @@
 """The self-test: a rule detects every damage, and undetected damage is reported."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from verify_maker import closed, file_of, good_rounds, write_histories
@@ -27,7 +25,7 @@ def tried(directory: Path, data: bytes, evidence: Evidence) -> Answer:
     return result
 
 
-def test_with_all_evidence_every_damage_is_caught(tmp_path: Path) -> None:
+def test_with_all_evidence_every_damage_is_caught(tmp_path):
     evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=book_of(logs_of(ROUNDS)))
     result = tried(tmp_path, file_of(ROUNDS), evidence)
     assert [trial["damage"] for trial in result.rows] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
@@ -36,7 +34,7 @@ def test_with_all_evidence_every_damage_is_caught(tmp_path: Path) -> None:
     assert "21 of 21 kinds of damage detected" in text_of(result.page)
 
 
-def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path: Path) -> None:
+def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
     result = tried(tmp_path, file_of(ROUNDS), Evidence())
     assert [trial["damage"] for trial in result.rows if not trial["caught"]] == [
         "a node id is altered",
@@ -45,7 +43,7 @@ def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path: 
     assert result.exit_code == 0
 
 
-def test_a_file_with_violations_gets_a_normal_report(tmp_path: Path) -> None:
+def test_a_file_with_violations_gets_a_normal_report(tmp_path):
     path = tmp_path / "output.txt"
     path.write_bytes(file_of(ROUNDS)[:-1])
     result = self_test(path, Evidence())
@@ -53,11 +51,11 @@ def test_a_file_with_violations_gets_a_normal_report(tmp_path: Path) -> None:
     assert result.exit_code == 1
 
 
-def test_a_file_without_a_pair_of_blocks_is_inconclusive(tmp_path: Path) -> None:
+def test_a_file_without_a_pair_of_blocks_is_inconclusive(tmp_path):
     assert tried(tmp_path, closed((0, "a", 5, "1")), Evidence()).exit_code == 3
 
 
-def test_rounds_of_one_block_are_enough(tmp_path: Path) -> None:
+def test_rounds_of_one_block_are_enough(tmp_path):
     rounds = [[row] for rows in ROUNDS for row in rows]
     evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=book_of(logs_of(rounds)))
     result = tried(tmp_path, file_of(rounds), evidence)
@@ -65,12 +63,12 @@ def test_rounds_of_one_block_are_enough(tmp_path: Path) -> None:
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
 
 
-def test_undetected_damage_fails_the_self_test() -> None:
+def test_undetected_damage_fails_the_self_test():
     result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
     assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
 
 
-def test_each_damage_differs_from_the_file(tmp_path: Path) -> None:
+def test_each_damage_differs_from_the_file(tmp_path):
     data = file_of(ROUNDS)
     pair = selftest._PAIR.search(data, 500)
     assert pair is not None

@@ -1,8 +1,5 @@
 """`majority` and `one-writer`, against the votes of five nodes."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -27,14 +24,14 @@ def judged(tmp_path: Path, logs: Logs, data: bytes | None = None) -> dict[str, V
     return verdicts(tmp_path, file_of(ROUNDS) if data is None else data, votes=book_of(logs))
 
 
-def test_a_run_without_faults_passes(tmp_path: Path) -> None:
+def test_a_run_without_faults_passes(tmp_path):
     rules = judged(tmp_path, logs_of(ROUNDS))
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
     assert "12 rounds" in rules["majority"].detail
     assert "60 turns" in rules["one-writer"].detail
 
 
-def test_logs_with_a_compose_prefix_are_read() -> None:
+def test_logs_with_a_compose_prefix_are_read():
     lines = [b"cluster_sync_1  | " + encode(event) for event in logs_of(ROUNDS)[0]]
     assert load_votes([*lines, b"not an event\n", b"{torn"]).events == len(lines)
 
@@ -48,7 +45,7 @@ def _without_votes(logs: Logs, index: int, nodes: tuple[int, ...]) -> None:
         event["votes"] = {node: us for node, us in event["votes"].items() if int(node) not in nodes}
 
 
-def test_rule_18_two_of_five_votes_are_no_majority(tmp_path: Path) -> None:
+def test_rule_18_two_of_five_votes_are_no_majority(tmp_path):
     logs = logs_of(ROUNDS)
     _without_votes(logs, MIDDLE, (2, 3, 4))
     verdict = judged(tmp_path, logs)["majority"]
@@ -60,7 +57,7 @@ def test_rule_18_two_of_five_votes_are_no_majority(tmp_path: Path) -> None:
     assert [vote["event"] for vote in verdict.counterexample.votes][:2] == ["ballot", "votes"]
 
 
-def test_three_of_five_votes_are_a_majority(tmp_path: Path) -> None:
+def test_three_of_five_votes_are_a_majority(tmp_path):
     logs = logs_of(ROUNDS)
     _without_votes(logs, MIDDLE, (3, 4))
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
@@ -72,7 +69,7 @@ def _listed(logs: Logs, *lists: tuple[int, ...], term: int = 1) -> None:
         logs[0].append(start(0) | {"event": "members", "term": term, "round": index, "voters": voters, "learners": []})
 
 
-def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path: Path) -> None:
+def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path):
     logs = logs_of(ROUNDS)
     _listed(logs, (0, 1, 2, 3), (0, 1, 2))
     _without_votes(logs, MIDDLE + 2, (2, 3, 4))
@@ -83,7 +80,7 @@ def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path: Path)
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
 
-def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path: Path) -> None:
+def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path):
     logs = logs_of(ROUNDS)
     for log in logs.values():
         log[0]["nodes"] = 3
@@ -93,13 +90,13 @@ def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path: Path) ->
     assert "only 2 of 5 votes" in verdict.counterexample.what
 
 
-def test_the_leaders_count_proves_votes_whose_log_lines_are_lost(tmp_path: Path) -> None:
+def test_the_leaders_count_proves_votes_whose_log_lines_are_lost(tmp_path):
     logs = logs_of(ROUNDS)
     drop(logs, *events(logs, "vote", MIDDLE))
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
 
 
-def test_rule_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path: Path) -> None:
+def test_rule_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS)
     _without_votes(logs, MIDDLE, (2, 3, 4))
     for node in (2, 3, 4):
@@ -112,7 +109,7 @@ def test_rule_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path: Path)
 
 
 @given(st.lists(st.tuples(st.integers(1, 60), st.integers(0, 60)), min_size=NODES, max_size=NODES))
-def test_what_was_removed_from_long_logs_is_not_checked_rather_than_wrong(gaps: list[tuple[int, int]]) -> None:
+def test_what_was_removed_from_long_logs_is_not_checked_rather_than_wrong(gaps):
     logs = logs_of(ROUNDS, term=3, leader=2)
     for (node, log), (first, length) in zip(logs.items(), gaps, strict=True):
         if gone := log[first : first + length]:
@@ -124,7 +121,7 @@ def test_what_was_removed_from_long_logs_is_not_checked_rather_than_wrong(gaps: 
     assert Status.FAIL not in {rules["majority"].status, rules["one-writer"].status}, rules
 
 
-def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once() -> None:
+def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once():
     log = [event | {"pid": 7} if event["event"] == "start" else event for event in logs_of(ROUNDS)[0]]
     thinned = log[0] | {"event": "thinned", "count": 20, "last": 5}
     book = load_votes(map(encode, [*log[:30], log[0], thinned, *log[21:]]))
@@ -133,7 +130,7 @@ def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once() -> None
     assert load_votes(map(encode, [log[0], thinned | {"count": None}])).events == 2, "a bad count does no harm"
 
 
-def test_votes_for_another_digest_do_not_count(tmp_path: Path) -> None:
+def test_votes_for_another_digest_do_not_count(tmp_path):
     logs = logs_of(ROUNDS)
     for event in events(logs, "vote", MIDDLE):
         event["digest"] = "0" * 16
@@ -141,7 +138,7 @@ def test_votes_for_another_digest_do_not_count(tmp_path: Path) -> None:
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
 
-def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path: Path) -> None:
+def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path):
     logs = logs_of(ROUNDS)
     drop(logs, *events(logs, "vote", MIDDLE), *events(logs, "decided", MIDDLE))
     for event in events(logs, "vote", MIDDLE + 1):
@@ -149,7 +146,7 @@ def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path: Path) -> N
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
 
 
-def test_log_lines_lost_by_a_killed_node_do_not_count_as_missing_votes(tmp_path: Path) -> None:
+def test_log_lines_lost_by_a_killed_node_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS, voters=(1, 2))
     drop(logs, *events(logs, "decided", MIDDLE))
     drop(logs, *[event for event in events(logs, "vote", MIDDLE) if event["node"] == 1])
@@ -162,7 +159,7 @@ def test_log_lines_lost_by_a_killed_node_do_not_count_as_missing_votes(tmp_path:
 
 
 @pytest.mark.parametrize("first", [MIDDLE, MIDDLE - 1, MIDDLE - 3])
-def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_did_not_log(tmp_path: Path, first: int) -> None:
+def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_did_not_log(tmp_path, first):
     logs = logs_of(ROUNDS)
     at = logs[0].index(events(logs, "ballot", first)[0])
     logs[0][at:] = [start(0, MIDDLE)]
@@ -179,7 +176,7 @@ def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_d
     assert f"{plural(MIDDLE - first + 1, 'round')} not proven" in judged(tmp_path, logs)["majority"].detail
 
 
-def test_rounds_older_than_the_logs_are_not_checked(tmp_path: Path) -> None:
+def test_rounds_older_than_the_logs_are_not_checked(tmp_path):
     logs = logs_of(ROUNDS)
     for log in logs.values():
         log[:] = [event for event in log if event.get("round", MIDDLE) >= MIDDLE]
@@ -190,19 +187,19 @@ def test_rounds_older_than_the_logs_are_not_checked(tmp_path: Path) -> None:
     assert "lines 1, 12, 23 and 2 more" in verdict.needs
 
 
-def test_logs_without_start_prove_nothing(tmp_path: Path) -> None:
+def test_logs_without_start_prove_nothing(tmp_path):
     logs = {node: log[1:] for node, log in logs_of(ROUNDS).items()}
     rules = judged(tmp_path, logs)
     assert rules["majority"].status is Status.NOT_CHECKED
     assert rules["one-writer"].status is Status.NOT_CHECKED
 
 
-def test_the_votes_behind_an_open_end_are_those_of_its_own_round(tmp_path: Path) -> None:
+def test_the_votes_behind_an_open_end_are_those_of_its_own_round(tmp_path):
     shown = judged(tmp_path, logs_of(ROUNDS), file_of(ROUNDS)[:-100])["complete"].counterexample
     assert {vote["round"] for vote in shown.votes} == {len(ROUNDS)}
 
 
-def test_a_forged_separator_is_detected(tmp_path: Path) -> None:
+def test_a_forged_separator_is_detected(tmp_path):
     data = file_of(ROUNDS)
     at = data.index(b"Container 3", 3000)
     verdict = judged(tmp_path, logs_of(ROUNDS), data[:at] + SEPARATOR + data[at:])["majority"]
@@ -210,12 +207,12 @@ def test_a_forged_separator_is_detected(tmp_path: Path) -> None:
     assert "bytes, but the one voted on at this offset has" in verdict.counterexample.what
 
 
-def test_a_removed_round_is_detected(tmp_path: Path) -> None:
+def test_a_removed_round_is_detected(tmp_path):
     verdict = judged(tmp_path, logs_of(ROUNDS), file_of(ROUNDS[:3] + ROUNDS[4:]))["majority"]
     assert verdict.status is Status.FAIL
 
 
-def test_a_round_with_two_decided_contents_fails(tmp_path: Path) -> None:
+def test_a_round_with_two_decided_contents_fails(tmp_path):
     logs = logs_of(ROUNDS)
     (event,) = events(logs, "decided", MIDDLE)
     logs[1].append(event | {"node": 1, "term": 2, "digest": "f" * 16})
@@ -261,7 +258,7 @@ def _shift_turn(logs: Logs, node: int, start: int = 0, end: int = 0) -> None:
         (lambda logs: _put_before(logs, "turn", 3, start(3) | {"event": "follow", "term": 2}), "back from term 2 to term 1"),
     ],
 )
-def test_promise_6_each_violation_is_detected(tmp_path: Path, damage: Callable[[Logs], None], what: str) -> None:
+def test_promise_6_each_violation_is_detected(tmp_path, damage, what):
     logs = logs_of(ROUNDS)
     damage(logs)
     verdict = judged(tmp_path, logs)["one-writer"]
@@ -269,7 +266,7 @@ def test_promise_6_each_violation_is_detected(tmp_path: Path, damage: Callable[[
     assert what in verdict.counterexample.what
 
 
-def test_a_superseded_writer_may_repeat_decided_bytes(tmp_path: Path) -> None:
+def test_a_superseded_writer_may_repeat_decided_bytes(tmp_path):
     """Node 3 stalls in its turn, the leader writes it and the rest, node 3 wakes up and writes what it was to write."""
     logs = logs_of(ROUNDS)
     (grant,) = events(logs, "grant", MIDDLE)
@@ -282,7 +279,7 @@ def test_a_superseded_writer_may_repeat_decided_bytes(tmp_path: Path) -> None:
     assert rules["one-writer"].status is Status.PASS
 
 
-def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path: Path) -> None:
+def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path):
     logs = logs_of(ROUNDS)
     at = logs[0].index(events(logs, "grant", len(ROUNDS))[0])
     del logs[0][at:]
@@ -293,7 +290,7 @@ def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path: 
         assert "whose grant is in no log" in verdict.detail
 
 
-def test_a_recreated_cluster_starts_its_logs_over(tmp_path: Path) -> None:
+def test_a_recreated_cluster_starts_its_logs_over(tmp_path):
     old, new = logs_of(good_rounds(30, sessions=4)), logs_of(ROUNDS)
     rules = judged(tmp_path, {node: old[node] + new[node] for node in range(NODES)})
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
@@ -301,7 +298,7 @@ def test_a_recreated_cluster_starts_its_logs_over(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("last", [0, 1])
-def test_a_log_that_was_recorded_while_its_node_ran_on_is_not_told_twice(tmp_path: Path, last: int) -> None:
+def test_a_log_that_was_recorded_while_its_node_ran_on_is_not_told_twice(tmp_path, last):
     logs = logs_of(ROUNDS)
     for log in logs.values():
         log[0] |= {"pid": 7, "last": last}
@@ -309,7 +306,7 @@ def test_a_log_that_was_recorded_while_its_node_ran_on_is_not_told_twice(tmp_pat
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
 
 
-def test_a_new_journal_in_the_place_of_a_lost_one_is_no_new_cluster(tmp_path: Path) -> None:
+def test_a_new_journal_in_the_place_of_a_lost_one_is_no_new_cluster(tmp_path):
     logs = logs_of(ROUNDS)
     at = logs[4].index(events(logs, "vote", MIDDLE)[-1])
     begin = [start(4) | {"joins": True}, start(4) | {"event": "peer_up", "peer": 0}]
@@ -332,20 +329,20 @@ def _replaced_leader(*lists: tuple[int, ...]) -> Logs:
 
 
 @pytest.mark.parametrize("lists", [((0, 1, 2, 3), (0, 1, 2, 3, 4)), ()])
-def test_rounds_of_a_replaced_leader_whose_log_is_missing_are_not_proven(tmp_path: Path, lists: tuple[tuple[int, ...]]) -> None:
+def test_rounds_of_a_replaced_leader_whose_log_is_missing_are_not_proven(tmp_path, lists):
     """As in an archive, which has only the run behind the replacement."""
     rules = judged(tmp_path, _replaced_leader(*lists))
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.NOT_CHECKED, Status.NOT_CHECKED)
     assert f"{MIDDLE - 1} rounds not proven" in rules["majority"].detail
 
 
-def test_what_follows_the_replacement_is_judged_though_the_first_log_is_missing(tmp_path: Path) -> None:
+def test_what_follows_the_replacement_is_judged_though_the_first_log_is_missing(tmp_path):
     logs = _replaced_leader((0, 1, 2, 3), (0, 1, 2, 3, 4))
     _without_votes(logs, MIDDLE + 3, (2, 3, 4))
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
 
-def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path: Path) -> None:
+def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path):
     """Node 0 led until the middle, and its log is complete; the beginnings of the others were rotated away."""
     first, logs = logs_of(ROUNDS), logs_of(ROUNDS, term=2, leader=1, voters=(0, 2, 3, 4))
     kept = [event for event in logs[0][1:] if event.get("round", MIDDLE + 3) >= MIDDLE + 3]
@@ -359,13 +356,13 @@ def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path: Pa
 
 @pytest.mark.parametrize("value", [None, "x", [], -1, {"a": 1}, True, 10**30, [[0, 1, 10**30]], [[0, 1, 2, 10**30]], {"-1": 1}])
 @pytest.mark.parametrize("field", ["round", "digest", "offset", "size", "votes", "turns", "attempt", "first", "more"])
-def test_hostile_fields_do_no_harm(field: str, value: object) -> None:
+def test_hostile_fields_do_no_harm(field, value):
     logs = logs_of(ROUNDS[:2])
     book = load_votes(encode(event | ({field: value} if field in event else {})) for log in logs.values() for event in log)
     assert judge_writers(book, 10**9).rule == "one-writer"
 
 
-def test_concatenated_logs_are_valid(tmp_path: Path) -> None:
+def test_concatenated_logs_are_valid(tmp_path):
     """The leader's log was read first: it has ballots of rounds whose grants only the writers' logs show."""
     logs = logs_of(ROUNDS)
     ahead = [event for index in (11, 12) for event in events(logs, "ballot", index)]
