@@ -18,7 +18,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.flags import ClusterOptions
-from votesync_cli.project import project_files, services
+from votesync_cli.project import journals, project_files, services
 
 
 @pytest.fixture
@@ -35,37 +35,37 @@ def has_run(project, output=b""):
         (node.data_dir / JOURNAL_DIR).mkdir(parents=True)
         (node.data_dir / STATE_NAME).write_bytes(b"state")
         (marks / f"node_{node.id}").write_bytes(b"mark")
-    project_files.note_members(project)
+    journals.note_members(project)
 
 
 def test_the_file_names_match_those_of_the_node():
-    assert (services.OUTPUT, project_files.MARKS, project_files.LOCK) == (OUTPUT_NAME, MARK_DIR, LOCK_NAME)
+    assert (services.OUTPUT, project_files.MARKS, journals.LOCK) == (OUTPUT_NAME, MARK_DIR, LOCK_NAME)
 
 
 def test_a_missing_or_empty_output_belongs_to_no_cluster(project):
-    project_files.check_journals(project)
+    journals.check_journals(project)
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
-    project_files.check_journals(project)
+    journals.check_journals(project)
 
 
 def test_a_foreign_output_is_rejected_with_both_solutions(project):
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"mine")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check_journals(project)
+        journals.check_journals(project)
     assert str(project.shared_dir / OUTPUT_NAME) in caught.value.message
     assert "votesync up --fresh" in caught.value.hint
     assert "move it yourself" in caught.value.hint
     assert caught.value.exit_code == 1
     with pytest.raises(CheckFailed, match="its journals were taken away") as caught:
-        project_files.check_journals(project, up=True)
+        journals.check_journals(project, up=True)
     assert "`votesync down`, then `votesync up --fresh`" in caught.value.hint
 
 
 def test_a_cluster_continues_with_its_own_output(project):
     has_run(project, b"ours")
-    project_files.check_journals(project)
+    journals.check_journals(project)
 
 
 def test_rule_28_a_lost_journal_is_reported(project):
@@ -73,7 +73,7 @@ def test_rule_28_a_lost_journal_is_reported(project):
     for path in project.nodes[1].data_dir.iterdir():
         path.rename(path.with_name(f"lost-{path.name}"))
     with pytest.raises(CheckFailed, match="journal of cluster_sync_2 is missing"):
-        project_files.check_journals(project)
+        journals.check_journals(project)
 
 
 def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project):
@@ -81,30 +81,30 @@ def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs
     for node, is_minority in ((project.nodes[2], True), (project.nodes[1], False)):
         node.data_dir.rename(node.data_dir.with_suffix(".lost"))
         with pytest.raises(CheckFailed) as caught:
-            project_files.check_journals(project)
+            journals.check_journals(project)
         assert ("`votesync up --no-wait`, `votesync replace 2`" in caught.value.hint) is is_minority
         if is_minority:
-            project_files.check_journals(project, wait=False)
+            journals.check_journals(project, wait=False)
     with pytest.raises(CheckFailed):
-        project_files.check_journals(project, wait=False)
+        journals.check_journals(project, wait=False)
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
 def test_rule_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check_journals(generated(tmp_path, nodes))
+        journals.check_journals(generated(tmp_path, nodes))
     assert "3 nodes" in caught.value.message
     assert f"--nodes {nodes} --fresh" in caught.value.hint
 
 
 def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
-    project_files.note_members(project)
+    journals.note_members(project)
     other = generated(tmp_path, 5)
-    project_files.check_journals(other)
-    project_files.note_members(other)
+    journals.check_journals(other)
+    journals.note_members(other)
     has_run(generated(tmp_path, 5), b"ours")
-    project_files.check_journals(other)
+    journals.check_journals(other)
 
 
 def draft(directory, nodes, *, anew=False, **more):
@@ -130,7 +130,7 @@ def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_mean
     hashes = [node.config_hash for node in three.nodes]
     assert [node.config_hash for node in draft(tmp_path, 5, anew=True).nodes[:3]] == hashes, "`generate` restarts nobody"
     assert [node.config_hash for node in draft(tmp_path, 3).nodes] == hashes, "nor does going back"
-    project_files.note_members(draft(tmp_path, 5))
+    journals.note_members(draft(tmp_path, 5))
     (tmp_path / "compose.yml").unlink()
     assert [node.config_hash for node in draft(tmp_path, 4).nodes[:3]] == hashes, "even if the file is lost"
 
@@ -148,18 +148,18 @@ def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
     has_run(five)
     two = draft(tmp_path, 2)
     with pytest.raises(CheckFailed, match="2 are not enough") as caught:
-        project_files.check_majority(two, ())
+        journals.check_majority(two, ())
     assert "`votesync up --nodes 5`, then `votesync up --nodes 2`" in caught.value.hint
-    project_files.check_majority(two, {node.name for node in five.nodes})
-    project_files.note_members(two)
+    journals.check_majority(two, {node.name for node in five.nodes})
+    journals.note_members(two)
     with pytest.raises(CheckFailed, match="The cluster has 5 nodes"):  # the change was interrupted before it was complete
-        project_files.check_majority(two, ())
-    project_files.check_majority(draft(tmp_path, 3), ())
+        journals.check_majority(two, ())
+    journals.check_majority(draft(tmp_path, 3), ())
 
 
 def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
-    project_files.note_members(draft(tmp_path, 5))
-    project_files.forget_members(draft(tmp_path, 5))
+    journals.note_members(draft(tmp_path, 5))
+    journals.forget_members(draft(tmp_path, 5))
     assert "first" not in draft(tmp_path, 2).settings
 
 
@@ -168,13 +168,13 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
     before = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
-    notes = project_files.move_aside(project, "20260101T000000Z")
+    notes = journals.move_aside(project, "20260101T000000Z")
     assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in notes
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
     assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == b"ours"
-    project_files.check_journals(project)
-    project_files.check_journals(generated(project.directory, 5))
+    journals.check_journals(project)
+    journals.check_journals(generated(project.directory, 5))
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
@@ -182,47 +182,47 @@ def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
     copy = tmp_path / "shared_data" / "node_4" / OUTPUT_NAME
     copy.parent.mkdir()
     copy.write_bytes(b"a copy from before")
-    project_files.move_aside(generated(tmp_path, 3), "20260101T000000Z")
+    journals.move_aside(generated(tmp_path, 3), "20260101T000000Z")
     assert list((tmp_path / ".votesync" / "data").iterdir()) == [], "a node that joins later starts with an empty journal"
     assert not copy.exists()
 
 
 def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too(tmp_path):
     has_run(generated(tmp_path, 5))
-    assert len(project_files.remove_journals(generated(tmp_path, 3))) == 5
+    assert len(journals.remove_journals(generated(tmp_path, 3))) == 5
 
 
 def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
-    project_files.retire(project, "node_2", 2)
+    journals.retire(project, "node_2", 2)
     assert (project.shared_dir / MARK_DIR / project.cluster / "node_2").read_bytes() == REPLACED
 
 
 def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        project_files.check_journals(generated(project.directory, 5), up=True)
+        journals.check_journals(generated(project.directory, 5), up=True)
     assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
 
 
 def test_another_cluster_on_the_same_journals_is_reported(project):
     has_run(project, b"ours")
-    project_files.check_free(project, set())
+    journals.check_free(project, set())
     directory = project.nodes[1].data_dir
     (project.state_dir / "engine-first").write_text("local\n")
     with (directory / LOCK_NAME).open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it lives
         with pytest.raises(CheckFailed, match=r"Another cluster \(first\) is using") as caught:
-            project_files.check_free(project, {project.nodes[0].name})
+            journals.check_free(project, {project.nodes[0].name})
         assert "votesync down -p first" in caught.value.hint
-        project_files.check_free(project, {node.name for node in project.nodes})
-    project_files.check_free(project, set())
+        journals.check_free(project, {node.name for node in project.nodes})
+    journals.check_free(project, set())
 
 
 def test_a_fresh_start_without_files_is_silent(project):
     for node in project.nodes:
         node.data_dir.mkdir(parents=True, exist_ok=True)  # as `generate` makes them
-    assert project_files.move_aside(project, "20260101T000000Z") == ()
+    assert journals.move_aside(project, "20260101T000000Z") == ()
 
 
 def test_git_leaves_the_keys_and_journals_alone(tmp_path):

@@ -19,12 +19,12 @@ from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.document import Document
+from votesync_cli.project.journals import started_with
 from votesync_cli.project.project_files import (
     give,
     make_directory,
     open_state_dir,
     person,
-    started_with,
     user_of,
     using,
     write_file,

@@ -18,7 +18,7 @@ from votesync_cli.engines.rolling import disruptive_steps, roll
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.progress import say
-from votesync_cli.project import project_files
+from votesync_cli.project import journals
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service
 from votesync_cli.runs import recorder
@@ -100,18 +100,18 @@ def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
 
 def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
     """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
-    project_files.check_free(
+    journals.check_free(
         project, {service.service for service in before if service.state in {"running", "restarting", "paused"}}
     )
     if not fresh:
-        project_files.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
-        project_files.check_majority(project, {one.service for one in before if (one.role, one.state) == ("node", "running")})
+        journals.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
+        journals.check_majority(project, {one.service for one in before if (one.role, one.state) == ("node", "running")})
         return
     if before:
         raise CommandFailed(
             f"--fresh requires that the cluster is removed, but {project.name} still exists.", "Run `votesync down` first."
         )
-    for line in (*project_files.move_aside(project, project_files.timestamp()), *engine.discard(project)):
+    for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard(project)):
         say(line)
 
 
@@ -125,7 +125,7 @@ def execute_plan(
         started = time.monotonic()
         engine.prepare(project)
         run.deadline += time.monotonic() - started  # building an image is not what --timeout is for
-        project_files.note_members(project)
+        journals.note_members(project)
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if project.has_changed else []
         rolling = disruptive_steps(run, steps)
         clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
@@ -158,7 +158,7 @@ def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
     for line in run.engine.discard(run.project, [service]):
         say(line)
     run.carry_out([step for step in leaving if step.service == service])
-    project_files.retire(run.project, service, node)
+    journals.retire(run.project, service, node)
 
 
 def _roll_back(run: Rollout, *, alone: bool) -> None:
@@ -168,6 +168,6 @@ def _roll_back(run: Rollout, *, alone: bool) -> None:
         if alone:
             choice.note_engine(run.project, None)
             if run.engine.name not in choice.ELSEWHERE:
-                project_files.forget_members(run.project)
+                journals.forget_members(run.project)
     except KeyboardInterrupt:
         raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None

@@ -14,7 +14,7 @@ from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.engines.context import open_engine, read_or_bare
 from votesync_cli.engines.polling import each
 from votesync_cli.progress import say
-from votesync_cli.project import project_files
+from votesync_cli.project import journals
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Said, plural
 from votesync_cli.runs import recorder
@@ -45,13 +45,13 @@ def down(
             say(f"Removing {service.service}")
             engine.remove(project, service.service)
             removed.append(service.service)
-        rest = [*engine.teardown(project), *(project_files.remove_journals(project) if volumes else ())]
+        rest = [*engine.teardown(project), *(journals.remove_journals(project) if volumes else ())]
         choice.note_engine(project, None)
         if any(service.role == "node" for service in there):
             recorder.drop(project, engine.name)
     if volumes:
-        project_files.forget_members(project)
-        project_files.forget_marks(project)
+        journals.forget_members(project)
+        journals.forget_marks(project)
     text = f"{project.name}: removed {plural(len(removed), 'service')}." if removed else f"{project.name}: nothing to remove."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."

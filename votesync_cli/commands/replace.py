@@ -15,7 +15,7 @@ from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.progress import say
-from votesync_cli.project import project_files
+from votesync_cli.project import journals, project_files
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder
 
@@ -49,7 +49,7 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
                 say(line)
             if exists:
                 engine.remove(project, service.name)
-            project_files.retire(project, service.name, left)
+            journals.retire(project, service.name, left)
             for mount in service.volumes:
                 project_files.make_directory(mount.source, project_files.user_of(service))
             say(f"Creating {service.name}")
