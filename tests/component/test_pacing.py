@@ -67,13 +67,14 @@ def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
             until = busy_ticks() + 1000
             while busy_ticks() < until:
                 continue
+            self.ended = asyncio.get_running_loop().time()
             return 0
 
     async def work():
-        pacer, began = Pacer(lambda: SLICE, lambda: True), asyncio.get_running_loop().time()
-        pacer.enqueue(Costly(), is_limited=False)
+        pacer, client = Pacer(lambda: SLICE, lambda: True), Costly()
+        pacer.enqueue(client, is_limited=False)
         pacer.resume()
-        assert pacer._backlog_timer.when() - began >= 0.039
+        assert pacer._backlog_timer.when() - client.ended >= 0.039
         pacer.close()
 
     run(work())
