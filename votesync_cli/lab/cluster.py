@@ -49,10 +49,10 @@ from votesync_cli.project.spec import project_name
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
 
-NodeName = int | str  # an id, a service, or a role such as leader, follower, writer, minority, majority, all
+Node = int | str  # an id, a service, or a role such as leader, follower, writer, minority, majority, all
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
-_LOG = logging.getLogger("votesync")  # what the command line prints on stderr
+PROGRESS = logging.getLogger("votesync")  # what the command line prints on stderr
 
 
 class _Terminal(io.StringIO):
@@ -124,9 +124,7 @@ class Cluster:
 
     # --- messages ---
 
-    def send(
-        self, text: str, node: NodeName | None = None, *, failover: bool = True, timeout: float = 30.0
-    ) -> Mapping[str, Any]:
+    def send(self, text: str, node: Node | None = None, *, failover: bool = True, timeout: float = 30.0) -> Mapping[str, Any]:
         """Append a line, through this node if one is named; returns the acknowledgement: `session`, `seq`, `round`, `offset`.
 
         Raises: CommandFailed where there is none within `timeout` seconds.
@@ -165,27 +163,27 @@ class Cluster:
 
     # --- trouble ---
 
-    def kill(self, *which: NodeName) -> list[int]:
+    def kill(self, *which: Node) -> list[int]:
         """Kill nodes with SIGKILL. Returns their ids, as the methods below do."""
         return self._act("kill", which)
 
-    def stop(self, *which: NodeName) -> list[int]:
+    def stop(self, *which: Node) -> list[int]:
         """Stop nodes with SIGTERM."""
         return self._act("stop", which)
 
-    def start(self, *which: NodeName) -> list[int]:
+    def start(self, *which: Node) -> list[int]:
         """Start nodes that were stopped or killed."""
         return self._act("start", which)
 
-    def restart(self, *which: NodeName) -> list[int]:
+    def restart(self, *which: Node) -> list[int]:
         """Stop nodes and start them again."""
         return self._act("restart", which)
 
-    def pause(self, *which: NodeName) -> list[int]:
+    def pause(self, *which: Node) -> list[int]:
         """Suspend nodes."""
         return self._act("pause", which)
 
-    def unpause(self, *which: NodeName) -> list[int]:
+    def unpause(self, *which: Node) -> list[int]:
         """Resume paused nodes."""
         return self._act("unpause", which)
 
@@ -248,14 +246,14 @@ class Cluster:
     def _call(self, verb: Callable[..., Any], *words: Any, **options: Any) -> Any:
         """What a verb of the command line returns; a list where it gives its results as they come."""
         try:
-            with redirect_progress(_LOG.info):
+            with redirect_progress(PROGRESS.info):
                 outcome = verb(self._common, *words, **options)
                 return list(outcome) if isinstance(outcome, Iterator) else outcome
         except VotesyncError as error:
             error.add_note(error.hint)
             raise error.with_traceback(None) from None  # what went wrong is said; where in a verb tells nobody more
 
-    def _act(self, verb: str, which: Iterable[NodeName]) -> list[int]:
+    def _act(self, verb: str, which: Iterable[Node]) -> list[int]:
         return [int(result.facts["id"]) for result in self._call(act_on, verb, [str(node) for node in which])]
 
     def _guarded(self) -> subprocess.Popen[bytes]:

@@ -24,7 +24,7 @@ from node_runtime import platform
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
 
-_MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
+MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
 votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
 LAST_ROUNDS = 10  # that a report of a failure shows
 _CLUSTER = pytest.StashKey["Cluster"]()
@@ -39,7 +39,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Describe the marker for `pytest --markers`."""
-    config.addinivalue_line("markers", _MARKER)
+    config.addinivalue_line("markers", MARKER)
 
 
 def _options(item: pytest.Item) -> dict[str, Any]:
