@@ -130,8 +130,7 @@ class HistoryJudge:
             return
         session.seen[index] = 1
         self._matched += 1
-        if index in history.versions:
-            self._match_version(session, index, batch, place)
+        if index in history.versions and not self._match_version(history, index, batch, place):
             return
         if index in history.failed:
             here = place_of(batch, place)
@@ -145,16 +144,21 @@ class HistoryJudge:
             self._invented.add(what, here, *self._sent_place(session, index))
         self._watch_time(history, index, batch, place)
 
-    def _match_version(self, session: _Session, index: int, batch: BlockBatch, place: int) -> None:
-        """Different messages were sent under the block's number: it has to be the one that was acknowledged."""
-        history, here = session.history, place_of(batch, place)
-        held = SentMessage(int(batch.times[place]), batch.texts[place])
+    def _match_version(self, history: SessionHistory, index: int, batch: BlockBatch, place: int) -> bool:
+        """Whether the block may stand under a number that was used several times.
+
+        It needs the text that was acknowledged, and may have the time of any try (rule 58).
+        """
+        here, held = place_of(batch, place), SentMessage(int(batch.times[place]), batch.texts[place])
         acked = [version for version in history.versions[index] if version.acked and not version.failed]
-        lost = next((version.sent for version in acked if version.sent != held), None)
+        lost = next((version.sent for version in acked if version.sent.text != held.text), None)
         if lost is not None:
             self._lose(history, index, lost, here, held)
-        elif any(version.sent == held and version.failed for version in history.versions[index]):
+            return False
+        if any(version.sent == held and version.failed for version in history.versions[index]):
             self._invented.add(f"line {here.line} holds a message that its client was told can never be taken", here)
+            return False
+        return True
 
     def _index(self, session: _Session, batch: BlockBatch, place: int) -> int | None:
         """The index of the session's message that matches a block: the expected one, else any other with its time and text."""

@@ -154,6 +154,26 @@ def test_the_same_message_sent_again_through_another_node_is_one(tmp_path):
     assert passed(verdicts(tmp_path, closed((3, "a", 51, "x")), [path]))
 
 
+def retried(directory):
+    """No answer to the first try; the second has a new time, goes to node 3 and is acknowledged at 150."""
+    return put(directory / "a.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3, time=77), answer("a", 1))
+
+
+@pytest.mark.parametrize(
+    ("node", "time", "broken"),
+    [(0, 51, set()), (3, 77, set()), (2, 77, {"no-invention"}), (0, 60, {"no-loss", "no-invention"})],
+)
+def test_rule_58_the_file_may_have_any_try_of_a_message(tmp_path, node, time, broken):
+    assert failed(verdicts(tmp_path, closed((node, "a", time, "x")), [retried(tmp_path)])) == broken
+
+
+@pytest.mark.parametrize(("sent_at", "broken"), [(140, set()), (160, {"real-time"})])
+def test_promise_5_holds_for_a_message_that_was_sent_again_with_a_new_time(tmp_path, sent_at, broken):
+    other = put(tmp_path / "b.jsonl", begins("b"), sent("b", 1, "x", mono=sent_at), answer("b", 1, mono=300))
+    data = closed((0, "b", 51, "x")) + closed((3, "a", 77, "x"))
+    assert failed(verdicts(tmp_path, data, [retried(tmp_path), other])) == broken
+
+
 # --- while the cluster runs ---
 
 
