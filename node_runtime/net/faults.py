@@ -227,6 +227,12 @@ class LinkFaults:
         rates = [rule.fault.amount for rule in self._rules if rule.fault.kind == "rate" and peer in rule.sends_to]
         return min(rates) / 8 if rates else None
 
+    def delay_to(self, peer: NodeId) -> int:
+        """By how many ticks data to `peer` is delayed, on average."""
+        return sum(
+            int(rule.fault.amount * 1000) for rule in self._rules if rule.fault.kind == "delay" and peer in rule.sends_to
+        )
+
     def deaf_to(self, peer: NodeId, now: int) -> bool:
         """Whether to drop messages from `peer`."""
         self._expire(now)

@@ -14,6 +14,7 @@ from node_runtime.net.faults import LinkFaults
 from node_runtime.protocol.messages import NodeId
 
 UNNOTICED = 128 * 1024  # bytes that may wait before the writer is told, as in a kernel
+MAX_AHEAD = 4 * 1024 * 1024  # further bytes on a link that has a delay too
 STEP_S = 0.005
 
 
@@ -41,6 +42,11 @@ class Bottleneck:
     def is_limited(self) -> bool:
         """Whether there is a limit now."""
         return self._faults.active and self._faults.rate_to(self._peer, steady_ticks()) is not None
+
+    def backlog(self) -> int:
+        """Bytes that may wait before the writer is told: they have to last until what it writes next has passed a delay."""
+        rate = self._faults.rate_to(self._peer, steady_ticks()) or 0
+        return UNNOTICED + min(int(rate * self._faults.delay_to(self._peer)), MAX_AHEAD)
 
     def wait(self, gate: RateGate) -> None:
         """Let this connection's data through bit by bit."""
@@ -89,7 +95,7 @@ class RateGate(asyncio.WriteTransport):
             return
         self._held += data
         self._bottleneck.wait(self)
-        if len(self._held) > UNNOTICED:
+        if len(self._held) > self._bottleneck.backlog():
             self._has_paused = True
             self._writer.pause_writing()
 
@@ -105,7 +111,7 @@ class RateGate(asyncio.WriteTransport):
             self._wire.write(data)
         if not self._held:
             self._bottleneck.forget(self)
-        if not self._held or (self._has_paused and len(self._held) <= UNNOTICED):
+        if not self._held or (self._has_paused and len(self._held) <= self._bottleneck.backlog()):
             self._has_paused = False
             self._writer.resume_writing()
         return len(data)

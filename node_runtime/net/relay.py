@@ -245,7 +245,8 @@ class _Stream:
         self._pieces = Pieces()
         self._waiting = deque[Piece]()  # not on its way yet
         self._delayed = DelayQueue(self.resume)  # on its way
-        self._is_choked = False
+        self._is_choked = False  # by the other node
+        self._is_throttled = False  # by the rate of the link
         self._is_ending = False
         relay.streams.add(self)
 
@@ -276,11 +277,13 @@ class _Stream:
 
     def pause_writing(self) -> None:
         """The link is too narrow for more."""
-        self.choke(True)
+        self._is_throttled = True
+        self.resume()
 
     def resume_writing(self) -> None:
         """The link has room again."""
-        self.choke(False)
+        self._is_throttled = False
+        self.resume()
 
     def resume(self) -> None:
         """Pass on what no fault holds back any more."""
@@ -298,7 +301,7 @@ class _Stream:
                     self._delayed.put(now + delay, piece)
         for piece in self._delayed.take_due(now):
             self._gate.write(piece)
-        if is_cut or self._is_choked or self._delayed.size > MAX_HELD:
+        if is_cut or self._is_choked or self._is_throttled or self._delayed.size > MAX_HELD:
             self._source.pause_reading()
         elif self._is_ending and not self._delayed and not self._gate.waiting():
             self._finish()

@@ -204,6 +204,43 @@ def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
     run(scenario)
 
 
+async def forth(link):
+    """A connection, and its stream from node 0 to node 1."""
+    _, writer = await link.call()
+    await until(lambda: link.relay.streams)
+    return writer, next(stream for stream in link.relay.streams if stream._way == (0, 1))
+
+
+@pytest.mark.parametrize(("waiting", "reads"), [(500_000, True), (700_000, False)])
+def test_a_narrow_link_with_a_delay_reads_on_before_it_runs_dry(waiting, reads):
+    """It carries 500 KB before what it reads now is due."""
+
+    async def scenario(link):
+        async with link.node():
+            writer, stream = await forth(link)
+            link.fault("rate", 0, 1, amount=8)
+            link.fault("delay", 0, 1, amount=500)
+            stream._gate.write(bytes(waiting))
+            assert stream._source.is_reading() == reads
+            writer.close()
+
+    run(scenario)
+
+
+def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_reads_nothing():
+    async def scenario(link):
+        async with link.node():
+            writer, stream = await forth(link)
+            link.fault("rate", 0, 1, amount=8)
+            stream.choke(True)
+            stream.push(b"y")
+            await until(lambda: link.heard == b"y")
+            assert not stream._source.is_reading()
+            writer.close()
+
+    run(scenario)
+
+
 def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
     async def scenario(link):
         async with link.node():
