@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from tests.conftest import unavailable
+from tests.hosts.lab import Lab
 from tests.hosts.machines import Machines
 
 
@@ -25,3 +26,11 @@ def three(base_image):
         yield machines
     finally:
         machines.run("down")
+
+
+@pytest.fixture
+def lab(three, tmp_path):
+    """A project on these hosts. It is removed even if its test fails, so that the next one does not wait for its ports."""
+    project = Lab(three, tmp_path)
+    yield project
+    project.votesync("down", code=None)

@@ -17,11 +17,9 @@ ENOUGH = 5_000  # bytes, the messages of some seconds: more than was on its way 
 
 
 @pytest.fixture
-def lab(three, tmp_path):
-    made = Lab(three, tmp_path)
-    made.up()
-    yield made
-    made.votesync("down", code=None)
+def lab(lab):
+    lab.up()
+    return lab
 
 
 def test_it_writes_while_any_two_hosts_cannot_talk(three, lab):

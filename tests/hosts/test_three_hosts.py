@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from tests.hosts.lab import Lab
 from tests.released.versions import code_of
 from tests.waiting import until
 from votesync_cli.progress import redirect_progress
@@ -23,8 +22,7 @@ def one_manager(three):
     three.docker(1, "node", "promote", *(f"hosts-{three.name}-{host}" for host in (2, 3)))
 
 
-def test_a_cluster_runs_on_three_hosts(three, tmp_path):
-    lab = Lab(three, tmp_path)
+def test_a_cluster_runs_on_three_hosts(three, lab):
     lab.up("--clients", "1")
     assert len({row["host"] for row in lab.nodes().values()}) == 3, "a node on each host"
     lab.grows("on three hosts")
@@ -33,9 +31,8 @@ def test_a_cluster_runs_on_three_hosts(three, tmp_path):
 
 
 @pytest.mark.long
-def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager, tmp_path):
+def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manager, lab):
     three = one_manager
-    lab = Lab(three, tmp_path)
     lab.up()
     before = lab.nodes()
     assert len({row["host"] for row in before.values()}) == 3, "a node on each host"
@@ -62,8 +59,8 @@ def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manag
 
 
 @pytest.mark.long
-def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three, tmp_path):
-    lab, recreated = Lab(three, tmp_path), []
+def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three, lab, tmp_path):
+    recreated = []
     environment = os.environ | {"PYTHONPATH": str(code_of("549f58a", tmp_path / "old")), "DOCKER_HOST": three.engine(1)}
     up = "up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5", "--timeout", "600"
     with three.as_operator():
@@ -82,8 +79,7 @@ def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three
 
 
 @pytest.mark.long
-def test_journals_are_compacted_on_three_hosts_and_their_copies_here_shrink_too(three, tmp_path):
-    lab = Lab(three, tmp_path)
+def test_journals_are_compacted_on_three_hosts_and_their_copies_here_shrink_too(lab):
     lab.up("--keep", "recent")
     small = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": "8192"}} for number in (1, 2, 3)}
     (lab.directory / "compose.override.yml").write_text(json.dumps({"services": small}))
