@@ -58,12 +58,16 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/verify/history": {"msgspec"},  # the same
     "votesync_cli/verify/check": {"time"},  # to say how long it took
     "votesync_cli/verify/rules_journal": {  # the one module that reads the nodes' journals
-        "os", "node_runtime.platform", "node_runtime.disk.frames", "node_runtime.disk.replay", "node_runtime.disk.storage",
+        "os",
+        "node_runtime.platform",
+        "node_runtime.disk.frames",
+        "node_runtime.disk.replay",
+        "node_runtime.disk.storage",
         "node_runtime.disk.checkpoint_files",
     },
     "votesync_cli/verify/mending": {"codecs", "tempfile"},  # a copy that came another way is judged from a mended one
     "votesync_cli/verify/self_test": {"tempfile"},  # damages copies of a file to see that the damage is found
-}  # fmt: skip
+}
 CORNERS = {  # where these packages may be imported
     "rich": "votesync_cli/views/*",
     "textual": "votesync_cli/views/live/*",

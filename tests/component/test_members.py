@@ -86,9 +86,14 @@ def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path):
 def test_a_node_that_peers_does_not_list_says_so_at_once(tmp_path):
     port, peer_port = free_ports(2)
     told = {
-        "ID": "5", "PEERS": "0=127.0.0.1:1", "BIND": "127.0.0.1", "PORT": str(port), "CLUSTER_PORT": str(peer_port),
-        "DATA_DIR": str(tmp_path / "data"), "SHARED_DIR": str(tmp_path / "shared"),
-    }  # fmt: skip
+        "ID": "5",
+        "PEERS": "0=127.0.0.1:1",
+        "BIND": "127.0.0.1",
+        "PORT": str(port),
+        "CLUSTER_PORT": str(peer_port),
+        "DATA_DIR": str(tmp_path / "data"),
+        "SHARED_DIR": str(tmp_path / "shared"),
+    }
     with subprocess.Popen(
         [sys.executable, "-m", "node_runtime", "node"], env=os.environ | told, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE
     ) as process:

@@ -125,5 +125,10 @@ def _inside(root: Path, seconds: float, *arguments: str) -> subprocess.Completed
     environment = {**os.environ, "PYTHONPATH": str(root), "PYTHONDONTWRITEBYTECODE": "1", "NO_COLOR": "1"}
     return subprocess.run(
         [sys.executable, "-m", "tests.mutants.inside", *arguments],
-        cwd=root, env=environment, capture_output=True, text=True, timeout=seconds, check=False,
-    )  # fmt: skip
+        cwd=root,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=seconds,
+        check=False,
+    )

@@ -246,9 +246,17 @@ class Group:
 
 
 def solo(
-    me: int = 0, nodes: int = 3, *, term: int = 0, voted_for: int | None = None, recovering: bool = False,
-    journal: Iterable[Round] = (), decided: int = 0, synced: int = 0, **options: int,
-) -> Peer:  # fmt: skip
+    me: int = 0,
+    nodes: int = 3,
+    *,
+    term: int = 0,
+    voted_for: int | None = None,
+    recovering: bool = False,
+    journal: Iterable[Round] = (),
+    decided: int = 0,
+    synced: int = 0,
+    **options: int,
+) -> Peer:
     """One core alone, with this behind it; what it says stays on the wire of `group`."""
     group = Group(nodes, Policy.TURNS, **options)
     return group.restart(me, hard=HardState(term, voted_for, recovering), journal=list(journal), decided=decided, synced=synced)

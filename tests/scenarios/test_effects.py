@@ -154,8 +154,11 @@ def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
 def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
     done = Process(disk).run(from_leader(chain((1, []), (1, [msg("b", 1, 1, 1)]))))
     assert [step for step in done if "state" not in step] == [
-        "flush", "pwrite journal", "fdatasync journal", "say Vote",
-    ]  # fmt: skip
+        "flush",
+        "pwrite journal",
+        "fdatasync journal",
+        "say Vote",
+    ]
 
 
 def test_promise_1_accepted_rounds_survive_a_power_failure(disk):

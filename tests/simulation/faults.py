@@ -293,9 +293,26 @@ def _file_gone(world: World, node: SimNode) -> None:
 
 
 _STRIKES: dict[str, Callable[[World, SimNode], None]] = {
-    "clock": _clock, "crash": _crash, "die": _die, "disk_error": _disk_error, "disk_full": _disk_full, "file_cut": _file_cut,
-    "file_gone": _file_gone, "freeze": _freeze, "fsync_slow": _fsync_slow,
-    "kill": _kill, "members": change_members, "mount": _mount, "one_way": _one_way, "partition": _partition,
-    "pause": _pause, "power": _power, "reconnect": _reconnect, "rot": _rot,
-    "torn_write": _torn_write, "dead": _die_for_good, "vanish": lose_a_disk_unnoticed, "write_back": _write_back,
-}  # fmt: skip
+    "clock": _clock,
+    "crash": _crash,
+    "die": _die,
+    "disk_error": _disk_error,
+    "disk_full": _disk_full,
+    "file_cut": _file_cut,
+    "file_gone": _file_gone,
+    "freeze": _freeze,
+    "fsync_slow": _fsync_slow,
+    "kill": _kill,
+    "members": change_members,
+    "mount": _mount,
+    "one_way": _one_way,
+    "partition": _partition,
+    "pause": _pause,
+    "power": _power,
+    "reconnect": _reconnect,
+    "rot": _rot,
+    "torn_write": _torn_write,
+    "dead": _die_for_good,
+    "vanish": lose_a_disk_unnoticed,
+    "write_back": _write_back,
+}

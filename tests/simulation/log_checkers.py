@@ -186,6 +186,12 @@ class CheckpointsAreTrue(Checker):
 def log_checkers() -> list[Checker]:
     """One of each."""
     return [
-        OneLeaderATerm(), OneVoteATerm(), LogMatching(), LeaderCompleteness(), MajorityHolds(), DurableStays(),
-        RecoveringIsSilent(), CheckpointsAreTrue(),
-    ]  # fmt: skip
+        OneLeaderATerm(),
+        OneVoteATerm(),
+        LogMatching(),
+        LeaderCompleteness(),
+        MajorityHolds(),
+        DurableStays(),
+        RecoveringIsSilent(),
+        CheckpointsAreTrue(),
+    ]

@@ -16,9 +16,22 @@ SHARED = "/shared"
 OUTPUT = "/shared/output.txt"
 COPY = "/copy/output.txt"  # where each node has its own
 CALLS = (
-    "allocate", "close", "fdatasync", "fsync_dir", "info", "info_at", "listdir", "lock", "mkdir", "nonce", "open", "pread",
-    "pwrite", "rename", "truncate",
-)  # fmt: skip
+    "allocate",
+    "close",
+    "fdatasync",
+    "fsync_dir",
+    "info",
+    "info_at",
+    "listdir",
+    "lock",
+    "mkdir",
+    "nonce",
+    "open",
+    "pread",
+    "pwrite",
+    "rename",
+    "truncate",
+)
 PAGE = 4096
 STAGES = ("before", "middle", "after")
 Result = TypeVar("Result")

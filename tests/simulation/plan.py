@@ -12,10 +12,37 @@ MILLI = 1_000
 NEVER = 65_536
 
 KINDS = (
-    "clock", "crash", "delay", "die", "disk_error", "disk_full", "duplicate", "endless", "failover", "file_cut", "file_gone",
-    "freeze", "fsync_slow", "kill", "loss", "mount", "narrow", "one_way", "partition", "pause", "power", "reconnect", "reorder",
-    "replay", "rot", "slow_cpu", "torn_write", "usurp", "wander", "write_back",
-)  # fmt: skip
+    "clock",
+    "crash",
+    "delay",
+    "die",
+    "disk_error",
+    "disk_full",
+    "duplicate",
+    "endless",
+    "failover",
+    "file_cut",
+    "file_gone",
+    "freeze",
+    "fsync_slow",
+    "kill",
+    "loss",
+    "mount",
+    "narrow",
+    "one_way",
+    "partition",
+    "pause",
+    "power",
+    "reconnect",
+    "reorder",
+    "replay",
+    "rot",
+    "slow_cpu",
+    "torn_write",
+    "usurp",
+    "wander",
+    "write_back",
+)
 MEMBERS = "members"
 DEAD = "dead"  # processes that nobody starts again
 VANISH = "vanish"  # where the marks of the journals are lost with the disk; only with copies of the file
@@ -97,9 +124,19 @@ class Plan:
     def calm(cls, seed: int, **changes: Any) -> Plan:
         """A small cluster without faults, for scenarios that break it themselves."""
         plan = cls(
-            seed=seed, nodes=3, writer="turns", clients=1, messages=5, window=1, round_window_ms=1, rounds_in_flight=4,
-            round_messages=64, segment_bytes=65_536, kinds=frozenset(), fault_until=0,
-        )  # fmt: skip
+            seed=seed,
+            nodes=3,
+            writer="turns",
+            clients=1,
+            messages=5,
+            window=1,
+            round_window_ms=1,
+            rounds_in_flight=4,
+            round_messages=64,
+            segment_bytes=65_536,
+            kinds=frozenset(),
+            fault_until=0,
+        )
         return replace(plan, **changes)
 
     def to_json(self) -> str:

@@ -69,9 +69,14 @@ def run_seeds(seeds: Iterable[int], copies: bool = False) -> Batch:
 
 
 def run_many(
-    first: int, last: int | None, jobs: int, seconds: float | None = None, told: Callable[[Batch], None] | None = None,
-    *, copies: bool = False,
-) -> Batch:  # fmt: skip
+    first: int,
+    last: int | None,
+    jobs: int,
+    seconds: float | None = None,
+    told: Callable[[Batch], None] | None = None,
+    *,
+    copies: bool = False,
+) -> Batch:
     """Run the seeds from `first` to before `last` (None: without end) in `jobs` processes, at most for `seconds`.
 
     `told` hears of each few seeds as soon as they are done. `copies`: each node has a copy of the file.

@@ -115,9 +115,18 @@ def _groups(groups: list[list[int]]) -> set[Link]:
 
 
 SHAPES: dict[str, Callable[[list[int], random.Random], set[Link]]] = {
-    "split": _split, "islands": _islands, "bridge": _bridge, "ring": _ring, "one_way_ring": _one_way_ring, "chain": _chain,
-    "star": _star, "deaf": _deaf, "mute": _mute, "half_split": _half_split, "some": _some,
-}  # fmt: skip
+    "split": _split,
+    "islands": _islands,
+    "bridge": _bridge,
+    "ring": _ring,
+    "one_way_ring": _one_way_ring,
+    "chain": _chain,
+    "star": _star,
+    "deaf": _deaf,
+    "mute": _mute,
+    "half_split": _half_split,
+    "some": _some,
+}
 
 
 def draw_cut(nodes: int, rng: random.Random) -> tuple[str, frozenset[Link]]:

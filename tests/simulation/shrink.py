@@ -55,9 +55,14 @@ def _smaller(plan: Plan) -> Iterator[Plan]:
     yield from (replace(plan, messages=messages) for messages in (1, 2, 5, 20) if messages < plan.messages)
     yield from (replace(plan, fault_until=end * SECOND) for end in (1, 2, 4, 8) if end * SECOND < plan.fault_until)
     plain: dict[str, Any] = {
-        "window": 1, "rounds_in_flight": 1, "round_messages": 64, "round_window_ms": 1, "think_ms": 0, "writer_turns": NEVER,
+        "window": 1,
+        "rounds_in_flight": 1,
+        "round_messages": 64,
+        "round_window_ms": 1,
+        "think_ms": 0,
+        "writer_turns": NEVER,
         "spares": 0,
-    }  # fmt: skip
+    }
     for name, value in plain.items():
         if getattr(plan, name) != value:
             yield replace(plan, **{name: value})
