@@ -172,6 +172,13 @@ def test_a_failing_engine_costs_only_its_log(lab, engine):
     assert run.state == "kept"
 
 
+def test_files_that_cannot_be_fetched_are_listed_and_the_rest_is_kept(lab, engine):
+    engine.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
+    run = recorder.record_run(engine, lab, end=True)
+    assert run.missing == ("The files on other hosts were not fetched: No host answers.",)
+    assert (run.state, run.messages) == ("kept", 3)
+
+
 def test_recording_does_not_wait_for_a_hanging_engine(lab, engine):
     engine.hangs.add("cluster_sync_1")
     run = recorder.record_run(engine, lab, end=True, budget=Budget(1 << 30, time.monotonic() + 2))
