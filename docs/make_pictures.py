@@ -109,6 +109,7 @@ def main() -> None:
             quietly("down")
             diagram()
             pages(Path(place))
+            quietly("wait")  # otherwise the next `up` only finishes this batch
             quietly("down")
             asyncio.run(top())
         finally:
