@@ -14,6 +14,7 @@ an `unknown`, when a client that was stopped goes on: the last word counts.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import time
@@ -68,9 +69,16 @@ class History:
         self._is_due = False
 
     def begin(self, first: int, last: int | None) -> None:
-        """A batch starts, or goes on after a restart; `last` is None where nobody knows how many will come."""
+        """A batch starts, or goes on after a restart; `last` is None where nobody knows how many will come.
+
+        If an earlier `done` were the last line after a power cut, all later messages would look invented: so this is fsynced.
+        """
+        continues = first > 1 or self.size > 0
         self._note({"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": time.time()}, now_mono())
         self.flush()
+        if continues:
+            with contextlib.suppress(OSError):  # a history that cannot be fsynced is no reason to send nothing
+                platform.sync_data(self._descriptor)
 
     def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None:
         """The message is about to be sent; call `barrier` before it is."""

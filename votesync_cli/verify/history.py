@@ -140,6 +140,10 @@ class SessionHistory:
             if zero is not None:
                 self.zeros.append((len(self), zero))
 
+    def end(self) -> None:
+        """The client is done. If it began behind the last known message and sent nothing, those in between stay unknown."""
+        self.is_open = self._begun > self.first + len(self)
+
     def invoke(self, event: _Invoke) -> None:
         """A message is sent. Its number may have been used before, for the same message or another one."""
         text, gap = event.text.encode(), event.seq - self.first - len(self.times)
@@ -280,7 +284,7 @@ class Histories:
             case {"event": "fail", "seq": int(seq)} if session is not None:
                 session.fail(seq - session.first)
             case {"event": "done"} if session is not None:
-                session.is_open = False
+                session.end()
 
     def _begin(self, name: str, first: int, event: dict[str, Any]) -> SessionHistory:
         """A clock without a name is compared with no clock of another file."""

@@ -1,14 +1,20 @@
 """All nodes and clients lose their power at once, on a real file system that drops what was not fsynced."""
 
 import os
+import re
 import signal
+import socket
+from contextlib import closing
 
 import pytest
 
 import votesync
 from benchmarks import power
+from node_runtime.client.history import History
 from tests.e2e.local.cluster import Cluster
 from tests.long import mostly_long
+from tests.ports import free_port
+from votesync_cli.verify.history import read_histories
 
 
 @pytest.fixture
@@ -27,6 +33,19 @@ def test_the_disk_loses_what_was_not_synced(disk):
     assert [path.read_text() for path in disk.root.iterdir() if path.is_file() and path.stat().st_size] == ["old"]
 
 
+@pytest.mark.parametrize(("file", "first"), [("old.jsonl", 1), ("new.jsonl", 2)])
+def test_a_session_that_went_on_does_not_look_finished_after_a_power_cut(disk, file, first):
+    with closing(History(disk.root / "old.jsonl", "a")) as history:
+        history.begin(1, 5)
+        history.invoke(1, 51, "x", 0, 100)
+        history.done(0, 1, 0, complete=False)
+    disk.sync()
+    with closing(History(disk.root / file, "a")) as history:
+        history.begin(first, 5)
+    disk.cut_power()
+    assert read_histories(disk.root.glob("*.jsonl")).sessions[b"a"].is_open
+
+
 @pytest.mark.parametrize("options", mostly_long(["--no-tls", "--tls", "--copies --keep recent"], keep=1))
 def test_up_brings_back_every_acknowledged_message_after_a_power_cut(disk, options):
     cluster, acknowledged = Cluster(disk.root / "power", 3), []
@@ -38,7 +57,7 @@ def test_up_brings_back_every_acknowledged_message_after_a_power_cut(disk, optio
                 if (cut, number) == (1, 25):
                     disk.sync()  # logs and histories lose only their ends this time
         disk.cut_power()
-        cluster.cli("up", "--engine", "local")
+        up_again(cluster)
     cluster.cli("down")
     disk.cut_power()
     assert payments(cluster) == acknowledged
@@ -72,6 +91,33 @@ def test_verify_says_what_to_do_about_zero_bytes(make_cluster):
     cluster.up()
     cluster.cli("send", "paid again")
     assert payments(cluster) == ["paid", "paid again"]
+
+
+@pytest.mark.long
+def test_a_cluster_whose_port_was_taken_during_a_power_cut_comes_back_on_another(disk):
+    cluster, port = Cluster(disk.root / "power", 1), free_port()
+    cluster.cli("generate", "--nodes", "1", "--clients", "0")
+    compose = cluster.directory / "compose.yml"
+    compose.write_text(re.sub(r"\b5000\b", str(port), compose.read_text()))
+    cluster.cli("up", "--engine", "local")
+    disk.sync()
+    cluster.cli("send", "paid")
+    disk.cut_power()
+    with socket.create_server(("127.0.0.1", port)):
+        assert f"Port {port} " in cluster.cli("up", "--engine", "local", code=4).stderr
+        up_again(cluster)
+    cluster.cli("send", "paid again")
+    assert payments(cluster) == ["paid", "paid again"]
+    cluster.cli("verify")
+
+
+def up_again(cluster):
+    """Nothing reserves the ports of a project whose disk is gone. If another test has taken one, do what `up` says."""
+    first = cluster.cli("up", "--engine", "local", code=None)
+    if first.returncode:
+        assert "to get new ports" in first.stderr
+        cluster.cli("down")
+        cluster.cli("up", "--engine", "local")
 
 
 def payments(cluster):

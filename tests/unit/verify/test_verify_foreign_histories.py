@@ -86,6 +86,13 @@ def test_without_done_what_was_sent_last_may_be_missing(tmp_path):
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
+@pytest.mark.parametrize(("resumes_at", "status"), [(3, "NOT CHECKED"), (2, "FAIL")])
+def test_a_client_resumes_behind_the_lost_end_of_its_history_and_sends_nothing(tmp_path, resumes_at, status):
+    lines = [begins("a"), sent("a", 1, "x"), answer("a", 1), begins("a", resumes_at), answer("a", 3, "done")]
+    rules = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [put(tmp_path / "h.jsonl", *lines)])
+    assert rules["no-invention"].status == status
+
+
 @pytest.mark.parametrize(
     ("sent_at", "boots", "status"),
     [(160, "xx", "FAIL"), (140, "xx", "PASS"), (160, "xy", "NOT CHECKED"), (160, "", "NOT CHECKED")],
