@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psutil
@@ -24,7 +26,7 @@ from tests.component.local_projects import (
     start_all,
 )
 from tests.component.memory_engine import MemoryEngine
-from tests.ports import RESERVED
+from tests.ports import RESERVED, free_port
 from votesync_cli.engines import choice
 from votesync_cli.engines.local import state
 from votesync_cli.engines.local.engine import LocalEngine
@@ -308,3 +310,20 @@ def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(local, progr
     assert engine.name == "local"
     assert progress == ["Using the memory engine.", "Using the local engine, where toy exists."]
     remove_all(local, made)
+
+
+def test_of_two_projects_that_want_a_port_at_once_only_one_gets_it():
+    """Even if its file still names one of them, from before `down`."""
+    together, port = threading.Barrier(2), free_port()
+
+    def take(reservations, owner):
+        together.wait()
+        return reservations.take(owner, port)
+
+    both = Reservations(), Reservations()
+    with ThreadPoolExecutor(2) as pool:
+        for _ in range(200):
+            taken = sorted(pool.map(take, both, ("/gone/one", "/gone/other")))
+            for reservations in both:
+                reservations.release()
+            assert taken == [False, True]

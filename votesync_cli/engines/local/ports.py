@@ -18,11 +18,13 @@ from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.engines.local.state import load_state
+from votesync_cli.engines.polling import wait_until
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.spec import LOOPBACK
 
 LAST_PORT = 65535
 _COMMON = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
+_GUARD_S = 2.0  # a program that takes longer to reserve a port is suspended, and not waited for
 _MOST = 8192  # bytes of a project's name, which is a path
 
 
@@ -39,7 +41,16 @@ class Reservations:
         """
         if port in self.held:
             return True
-        handle = _open(port)
+        # One at a time: between locking the port's file and writing its name there, a project looks like the last owner.
+        guard = _open(f"{port}.guard")
+        try:
+            wait_until(lambda: platform.lock(guard), _GUARD_S, 0.002)
+            return self._take(owner, port, is_published)
+        finally:
+            os.close(guard)
+
+    def _take(self, owner: str, port: int, is_published: bool) -> bool:
+        handle = _open(str(port))
         if not platform.lock(handle):
             reserved = platform.read_at(handle, _MOST, 0) == os.fsencode(owner)  # by running services of this project
             os.close(handle)
@@ -95,12 +106,12 @@ def rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
     return lambda text: pattern.sub(replace, text)
 
 
-def _open(port: int) -> int:
-    """The file of a port, which all users of this machine lock; if they cannot share it, one for this user alone."""
+def _open(name: str) -> int:
+    """A file that all users of this machine lock; if they cannot share it, one for this user alone."""
     with contextlib.suppress(OSError):
-        return _shared(_COMMON / str(port))
+        return _shared(_COMMON / name)
     try:
-        return os.open(_register() / str(port), os.O_RDWR | os.O_CREAT, 0o600)
+        return os.open(_register() / name, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise EnvironmentFault(
             f"Cannot reserve ports in {tempfile.gettempdir()}: {error.strerror}.",
