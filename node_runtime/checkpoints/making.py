@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator
+from itertools import repeat
 
 from node_runtime.checkpoints.job import BLOCK, Job, Pause, Workplace
 from node_runtime.core.log import ORIGIN
@@ -40,8 +41,7 @@ class Difference:
             if round_.index > upto or self.last.end >= self.goal:
                 break
             self.last = round_
-            for session, first, count in round_.sessions:
-                unpacked[session] = first + count - 1, round_.index
+            unpacked.update(zip(round_.sessions.names, zip(round_.sessions.lasts(), repeat(round_.index)), strict=True))
             if round_.size:
                 content.update(memoryview(round_.encoded)[round_.body :])
                 content.update(SEPARATOR)

@@ -113,7 +113,7 @@ class Lane:
         self._frames: deque[tuple[int, int]] = deque()  # the messages up to this number left at this time
         self._sent = 0
         self._acked = 0
-        self._out = b""
+        self.unsent = b""  # waits for the socket to take it
         self._is_ready = True
         self._since: int | None = None  # when the oldest message left that has to be sent again
         self.heard = 0
@@ -124,11 +124,6 @@ class Lane:
     def pending(self) -> int:
         """Messages without an answer."""
         return self._sent - self._acked
-
-    @property
-    def is_choked(self) -> bool:
-        """Whether bytes wait for the socket to take them."""
-        return bool(self._out)
 
     def connect(self, greeting: bytes) -> None:
         """Connect to the address whose turn it is.
@@ -142,7 +137,7 @@ class Lane:
             link = self._tls.wrap_socket(link)
         link.setblocking(False)
         self.socket, self.heard = link, time.monotonic_ns()
-        self._out = greeting
+        self.unsent = greeting
         self.flush()
 
     def start(self) -> None:
@@ -165,11 +160,11 @@ class Lane:
 
     def fill(self) -> None:
         """Send new messages until as many as wanted are in flight."""
-        room = self._in_flight - self.pending
-        if room <= 0 or not self._is_ready or self._out:
+        room = self._in_flight - self._sent + self._acked
+        if room <= 0 or not self._is_ready or self.unsent:
             return
         now = time.monotonic_ns()
-        self._out = self._wire.requests(room)
+        self.unsent = self._wire.requests(room)
         self._sent += room
         self._frames.append((self._sent, self._since or now))
         self._since = None
@@ -178,9 +173,9 @@ class Lane:
     def flush(self) -> None:
         """Send pending bytes, as far as the socket accepts them."""
         assert self.socket is not None
-        if self._out:
+        if self.unsent:
             try:
-                self._out = self._out[self.socket.send(self._out) :]
+                self.unsent = self.unsent[self.socket.send(self.unsent) :]
             except BlockingIOError:
                 return
 
@@ -202,7 +197,7 @@ class Lane:
             self._count(news, self.heard)
         self._is_ready = True
         if back:
-            self._out += back
+            self.unsent += back
             self.flush()
         if go_on:
             self.fill()
@@ -234,7 +229,7 @@ class Lane:
         if self._frames:
             self._since = self._since or self._frames[0][1]
         self._frames.clear()
-        self._sent, self._out = self._acked, b""
+        self._sent, self.unsent = self._acked, b""
 
 
 class Load:
@@ -280,7 +275,7 @@ class Load:
                 self._look_after(now)
 
     def _attend(self, lane: Lane, events: int, go_on: bool) -> None:
-        was_choked = lane.is_choked
+        was_choked = bool(lane.unsent)
         try:
             if events & selectors.EVENT_WRITE:
                 lane.flush()
@@ -289,23 +284,22 @@ class Load:
         except (OSError, WireError, ValueError, KeyError) as error:
             self._drop(lane, str(error) if isinstance(error, WireError) else type(error).__name__)
             return
-        if lane.is_choked != was_choked and lane.socket is not None:
-            wanted = selectors.EVENT_READ | (selectors.EVENT_WRITE if lane.is_choked else 0)
-            self._selector.modify(lane.socket, wanted, lane)
+        if bool(lane.unsent) != was_choked and lane.socket is not None:
+            self._selector.modify(lane.socket, _events_of(lane), lane)
 
     def _look_after(self, now: int) -> None:
         """Reconnect lanes that lost their node, and leave silent nodes."""
+        silent_since = now - int(_SILENCE_S * 1e9)
         for lane in self._lanes:
             if lane.socket is None:
                 if now >= lane.retry_at and lane.resume():
                     self._watch(lane)
-            elif lane.pending and now - lane.heard > _SILENCE_S * 1e9:
+            elif lane.heard < silent_since and lane.pending:
                 self._drop(lane, "silent")
 
     def _watch(self, lane: Lane) -> None:
         assert lane.socket is not None
-        wanted = selectors.EVENT_READ | (selectors.EVENT_WRITE if lane.is_choked else 0)
-        self._selector.register(lane.socket, wanted, lane)
+        self._selector.register(lane.socket, _events_of(lane), lane)
 
     def _drop(self, lane: Lane, code: str) -> None:
         assert lane.socket is not None
@@ -313,6 +307,10 @@ class Load:
         lane.drop(code)
         if not self._endure:
             raise WireError(code)
+
+
+def _events_of(lane: Lane) -> int:
+    return selectors.EVENT_READ | (selectors.EVENT_WRITE if lane.unsent else 0)
 
 
 def report(plan: Plan, load: Load) -> dict[str, Any]:

@@ -7,11 +7,11 @@ another message (rule 58).
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import accumulate, compress, groupby, islice, repeat
+from itertools import accumulate, compress, groupby, repeat
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -64,7 +64,7 @@ _accepted: Callable[[Iterable[Any]], Accepted] = partial(tuple.__new__, Accepted
 _message_of, _client_of, _session_of, _block_of = map(attrgetter, ("message", "client", "session", "block"))
 
 
-class SessionQueue(deque[Pending]):
+class SessionQueue(list[Pending]):
     """The waiting messages of one session, with consecutive numbers from `first` on.
 
     `since` is when it last made progress: when a message of it was answered, or the first one came. `again` is when it is
@@ -293,11 +293,11 @@ class Intake:
             cursor.seqs[place] += len(offsets)
         if last >= round_.count:
             self._cursor = None
-            for session, first, count in round_.sessions:
-                queue = self.queues.get(session)
+            for session, first, count in compress(round_.sessions, map(self.queues.__contains__, round_.sessions.names)):
+                queue = self.queues[session]
                 if queue and queue.first < first + count:  # it came while the round was being written
                     self._answer_before(queue, first + count)
-                if queue is not None and not queue:
+                if not queue:
                     del self.queues[session]
 
     def _settle_single(self, queue: SessionQueue, seq: int, round_: Round, offset: int) -> bool:
@@ -386,13 +386,9 @@ class Intake:
 
     def _take(self, queue: SessionQueue, count: int) -> list[Pending]:
         """Remove and return the first messages of a queue."""
-        taken = list(islice(queue, max(0, count)))
+        taken = queue[: max(0, count)]
+        del queue[: len(taken)]
         queue.first += len(taken)
-        if len(taken) == len(queue):
-            queue.clear()
-        else:
-            for _ in taken:
-                queue.popleft()
         self.count -= len(taken)
         self.bytes -= sum(map(len, map(_block_of, map(_message_of, taken))))
         return taken

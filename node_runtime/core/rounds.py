@@ -7,7 +7,7 @@ its session's previous one waits for the next round.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import accumulate, compress, groupby, islice
 from operator import attrgetter, le
@@ -30,7 +30,7 @@ class Gathering:
     """The leader's pool: messages of all nodes that are not yet in a round, each session in its order."""
 
     def __init__(self) -> None:
-        self._queues: dict[str, deque[Message]] = {}
+        self._queues: dict[str, list[Message]] = {}
         self.nodes: defaultdict[NodeId, int] = defaultdict(int)  # how many messages of each
         self.count = 0
         self.bytes = 0
@@ -47,7 +47,7 @@ class Gathering:
             run, queue = list(group), self._queues.get(session)
             last = queue[-1].seq if queue else sessions.last(session)
             if queue is None and len(run) == 1 and run[0].seq == last + 1:  # the short way for a session's only message
-                self._queues[session] = deque(run)
+                self._queues[session] = run
                 self.nodes[run[0].node] += 1
                 self.count += 1
                 self.bytes += len(run[0].block)
@@ -56,10 +56,7 @@ class Gathering:
                 run = _continuing(run, last + 1)
             if not run:
                 continue
-            if queue is None:
-                self._queues[session] = deque(run)
-            else:
-                queue.extend(run)
+            self._queues.setdefault(session, []).extend(run)
             nodes = list(map(_node_of, run))
             for node in set(nodes):
                 self.nodes[node] += nodes.count(node)
@@ -99,7 +96,7 @@ class Gathering:
 
     def _take_all(self) -> list[Message]:
         """Each session has one message, and all fit into a round: there is nothing to share out."""
-        messages = sorted(map(deque.pop, self._queues.values()))
+        messages = sorted(map(list.pop, self._queues.values()))
         self._queues.clear()
         self.nodes.update(dict.fromkeys(self.nodes, 0))
         self.count = self.bytes = 0
@@ -111,15 +108,14 @@ class Gathering:
         Sorting must leave them in their order, behind the one that the round has already.
         """
         queue = self._queues.pop(session)
-        run = list(islice(queue, most))
+        run = queue[:most]
         keys = run if after is None else [after, *run]
         if not _ascends(keys):
             run = run[: next(at for at in range(1, len(keys)) if keys[at] < keys[at - 1]) - (after is not None)]
         ends = list(accumulate(map(len, map(_block_of, run))))
         if ends and ends[-1] > size:
             del run[max(1, bisect_right(ends, size)) :]
-        for _ in run:
-            queue.popleft()
+        del queue[: len(run)]
         if queue:
             self._queues[session] = queue
         return run

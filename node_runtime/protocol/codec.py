@@ -298,7 +298,7 @@ def _encode_forward(forward: Forward) -> bytes:
 def _decode_forward(payload: memoryview) -> Forward:
     reader = Reader(bytes(payload))
     term, name_count, count = reader.take(_BATCH)
-    names, _ = reader.names(name_count)
+    (names,) = reader.names(name_count)
     times, nodes, places, seqs, lengths = reader.columns("qHIQI", count)
     blocks = reader.rest()
     fits = not count or (

@@ -84,6 +84,11 @@ class SessionSpans:
     def __iter__(self) -> Iterator[tuple[str, int, int]]:
         return zip(self.names, self.firsts, self.counts, strict=True)
 
+    def lasts(self) -> Iterable[int]:
+        """The last number of each session."""
+        has_one_each = self.counts.count(1) == len(self.counts)
+        return self.firsts if has_one_each else [first + count - 1 for _, first, count in self]
+
 
 @value
 class Round:

@@ -34,7 +34,8 @@ from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
 
 MAX_ROUND_MESSAGES = 65_536
 _ROUND = struct.Struct("<QQ16sBQQHI")
-_SPAN = struct.Struct("<QI")
+_SPAN_FIELDS = "QI"  # behind the name of a session: its first number, and how many messages it has
+_SPAN = struct.Struct(f"<{_SPAN_FIELDS}")
 _MEMBER = struct.Struct("<B?16sB")  # seat, whether it votes, journal, length of the address
 _ADDRESS = re.compile(rb"[A-Za-z0-9_.:\[\]-]*\Z")
 _LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the members names a kind of round (docs/decisions/0011)
@@ -162,8 +163,7 @@ def decode_round(encoded: bytes) -> Round:
         raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
     if count > MAX_ROUND_MESSAGES:
         raise PeerProtocolError("a round's header is out of bounds")
-    names, numbers = reader.names(session_count, _SPAN.size)
-    sessions = SessionSpans(tuple(names), *zip(*_SPAN.iter_unpack(numbers), strict=True))
+    sessions = SessionSpans(*reader.names(session_count, _SPAN_FIELDS))
     times, nodes, session_of, lengths = reader.columns("qHII", count)
     body = reader.at
     members: tuple[Member, ...] = ()

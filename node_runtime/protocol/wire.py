@@ -12,6 +12,7 @@ from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.messages import MAX_SESSION
 
 _LITTLE = sys.byteorder == "little"
+_NAME_FORMS = {length: f"x{length}s" for length in range(1, MAX_SESSION + 1)}
 
 
 class Reader:
@@ -37,24 +38,21 @@ class Reader:
             raise PeerProtocolError("cut short")
         return self._data[start : self.at]
 
-    def names(self, count: int, extra: int = 0) -> tuple[list[str], bytes]:
-        """So many names, as `name_bytes` wrote them; and the `extra` bytes that stand behind each of them, joined."""
-        data, at, names, extras = self._data, self.at, [], []
+    def names(self, count: int, behind: str = "") -> list[tuple[Any, ...]]:
+        """So many names, as `name_bytes` wrote them, each with the fields `behind` it: a column of names, and one a field."""
+        data, at, step, lengths = self._data, self.at, 1 + struct.calcsize(f"<{behind}"), []
         try:
             for _ in range(count):
-                length = data[at]
-                if not 0 < length <= MAX_SESSION:
-                    raise PeerProtocolError("a session name is out of bounds")
-                end = at + 1 + length
-                names.append(data[at + 1 : end].decode("ascii"))
-                at = end + extra
-                extras.append(data[end:at])
-        except (IndexError, UnicodeDecodeError):
-            raise PeerProtocolError("a session name is cut short or not ASCII") from None
-        if at > len(data):
-            raise PeerProtocolError("cut short")
-        self.at = at
-        return names, b"".join(extras)
+                lengths.append(length := data[at])
+                at += length + step
+            form = "<" + behind.join([*map(_NAME_FORMS.__getitem__, lengths), ""])
+            fields = struct.Struct(form).unpack_from(data, self.at)  # all in one call: a round may have thousands
+        except (LookupError, struct.error):
+            raise PeerProtocolError("a session name is cut short or out of bounds") from None
+        self.at, width = at, 1 + len(behind)
+        if not b"".join(fields[::width]).isascii():
+            raise PeerProtocolError("a session name is not ASCII")
+        return [tuple(map(bytes.decode, fields[::width])), *[fields[first::width] for first in range(1, width)]]
 
     def columns(self, typecodes: str, count: int) -> list[array[int]]:
         """For each type so many integers, as `column_bytes` wrote them."""
