@@ -1,9 +1,11 @@
 """Waiting for conditions. The limit says nothing about speed: it ends a test whose condition never comes true."""
 
 import asyncio
+import importlib.util
 import time
 
 LIMIT = 180.0  # seconds; a busy machine may be ten times slower than a quiet one
+LOOPS = ["asyncio", *(["uvloop"] if importlib.util.find_spec("uvloop") else [])]
 
 
 def until(condition, what):

@@ -1,15 +1,32 @@
-"""Projects that several files of component tests use."""
+"""Tests that are coroutines, and projects that several files of component tests use."""
 
 import contextlib
+import inspect
 
 import pytest
 
 from tests.component import local_projects as toy
-from tests.waiting import until
+from tests.waiting import LOOPS, run, until
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.project.compose_file import load, render
 from votesync_cli.project.sources import find
 from votesync_cli.project.spec import ClusterSpec
+
+
+def pytest_pyfunc_call(pyfuncitem):
+    """An `async def` test runs in an event loop of its own, and fails after the limit of `waiting`."""
+    if not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    fixtures = pyfuncitem.funcargs
+    arguments = {name: fixtures[name] for name in inspect.signature(pyfuncitem.obj).parameters}
+    run(pyfuncitem.obj(**arguments), fixtures.get("loop", "asyncio"))
+    return True
+
+
+@pytest.fixture(params=LOOPS)
+def loop(request):
+    """An `async def` test that uses this runs once in each kind of event loop."""
+    return request.param
 
 
 @pytest.fixture

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
-from collections.abc import Coroutine, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
@@ -19,9 +18,7 @@ from tests.waiting import LIMIT
 
 CLUSTER = "bench"
 ANSWER = b"VS\0"  # how all answers to a hello begin
-Main = Coroutine[Any, Any, None]
-LOOPS = ["asyncio", *(["uvloop"] if importlib.util.find_spec("uvloop") else [])]
-each_loop = pytest.mark.parametrize("loop", LOOPS)
+each_loop = pytest.mark.usefixtures("loop")
 
 
 def free_addresses(count: int) -> dict[NodeId, Address]:

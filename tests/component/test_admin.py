@@ -77,53 +77,40 @@ class Bench:
 
 
 @each_loop
-def test_status_health_and_faults_are_answered(loop, tmp_path):
-    async def main():
-        async with Bench(tmp_path) as bench:
-            assert await bench.ask(op="status") == {"ok": True, "node": 0, "role": "leader", "why": "héllo"}
-            assert await bench.ask(op="health") == {"ok": True, "healthy": True, "why": ""}
-            bench.driver.healthy = False
-            assert await bench.ask(op="health") == {"ok": False, "healthy": False, "why": "no leader"}
-            assert (await bench.ask(op="fault", kind="cut", to=[1]))["applied"] is True
-            assert len((await bench.ask(op="faults"))["faults"]) == 1  # type: ignore[arg-type]
-            assert (await bench.ask(op="heal"))["ok"] is True
-            assert (await bench.ask(op="faults"))["faults"] == []
-
-    run(main(), loop)
+async def test_status_health_and_faults_are_answered(tmp_path):
+    async with Bench(tmp_path) as bench:
+        assert await bench.ask(op="status") == {"ok": True, "node": 0, "role": "leader", "why": "héllo"}
+        assert await bench.ask(op="health") == {"ok": True, "healthy": True, "why": ""}
+        bench.driver.healthy = False
+        assert await bench.ask(op="health") == {"ok": False, "healthy": False, "why": "no leader"}
+        assert (await bench.ask(op="fault", kind="cut", to=[1]))["applied"] is True
+        assert len((await bench.ask(op="faults"))["faults"]) == 1  # type: ignore[arg-type]
+        assert (await bench.ask(op="heal"))["ok"] is True
+        assert (await bench.ask(op="faults"))["faults"] == []
 
 
-def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_path):
-    async def main():
-        async with Bench(tmp_path, Driver(allowed=False)) as bench:
-            reply = await bench.ask(op="fault", kind="cut")
-            assert reply["ok"] is False
-            assert "votesync up --faults" in str(reply["error"])
-
-    run(main())
+async def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_path):
+    async with Bench(tmp_path, Driver(allowed=False)) as bench:
+        reply = await bench.ask(op="fault", kind="cut")
+        assert reply["ok"] is False
+        assert "votesync up --faults" in str(reply["error"])
 
 
 @each_loop
-def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(loop, tmp_path):
+async def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(tmp_path):
     """Directories that a virtual machine shares with its host refuse sockets, or to change their mode."""
     deep = tmp_path / ("d" * 100) / ("e" * 100)
     deep.mkdir(parents=True)
-
-    async def main():
-        async with Bench(deep) as bench:
-            assert (await bench.ask(op="status"))["node"] == 0
-            assert not list(deep.iterdir())
-        assert not os.path.exists(control.own_place(str(deep)))
-
-    run(main(), loop)
+    async with Bench(deep) as bench:
+        assert (await bench.ask(op="status"))["node"] == 0
+        assert not list(deep.iterdir())
+    assert not os.path.exists(control.own_place(str(deep)))
 
 
-def test_only_the_owner_may_open_the_socket(tmp_path):
-    async def main():
-        async with Bench(tmp_path):
-            assert stat.S_IMODE(os.stat(control.own_place(str(tmp_path))).st_mode) == 0o700
-            assert stat.S_IMODE(os.stat(socket_of(tmp_path)).st_mode) == 0o600
-
-    run(main())
+async def test_only_the_owner_may_open_the_socket(tmp_path):
+    async with Bench(tmp_path):
+        assert stat.S_IMODE(os.stat(control.own_place(str(tmp_path))).st_mode) == 0o700
+        assert stat.S_IMODE(os.stat(socket_of(tmp_path)).st_mode) == 0o600
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make another user's directory")
@@ -148,98 +135,80 @@ def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_jou
     assert not (tmp_path / control.SOCKET).exists()
 
 
-def test_a_dead_socket_is_replaced_but_a_live_one_or_another_file_is_not(tmp_path):
-    async def main():
-        place = Path(control.own_place(str(tmp_path)))
-        place.mkdir(mode=0o700)
-        dead = socket.socket(socket.AF_UNIX)
-        dead.bind(socket_of(tmp_path))
-        dead.close()
-        async with Bench(tmp_path) as bench:
-            with pytest.raises(OSError, match="another node answers"):
-                Admin(config_in(tmp_path), Driver()).start()
-            assert (await bench.ask(op="status"))["ok"] is True
-        place.mkdir(mode=0o700)
-        Path(socket_of(tmp_path)).write_text("mine")
-        with pytest.raises(OSError, match="is not a socket"):
+async def test_a_dead_socket_is_replaced_but_a_live_one_or_another_file_is_not(tmp_path):
+    place = Path(control.own_place(str(tmp_path)))
+    place.mkdir(mode=0o700)
+    dead = socket.socket(socket.AF_UNIX)
+    dead.bind(socket_of(tmp_path))
+    dead.close()
+    async with Bench(tmp_path) as bench:
+        with pytest.raises(OSError, match="another node answers"):
             Admin(config_in(tmp_path), Driver()).start()
-        assert Path(socket_of(tmp_path)).read_text() == "mine"
-        shutil.rmtree(place)
-
-    run(main())
+        assert (await bench.ask(op="status"))["ok"] is True
+    place.mkdir(mode=0o700)
+    Path(socket_of(tmp_path)).write_text("mine")
+    with pytest.raises(OSError, match="is not a socket"):
+        Admin(config_in(tmp_path), Driver()).start()
+    assert Path(socket_of(tmp_path)).read_text() == "mine"
+    shutil.rmtree(place)
 
 
 NONSENSE = [b"hello", b"[]", b"7", b"null", b'{"op":[]}', b'{"op":"melt"}', b'{"op":"fault"}']
 NONSENSE += [b"[" * 50_000, b"\xff\xfe", b"9" * 9000]
 
 
-def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path):
-    async def main():
-        async with Bench(tmp_path) as bench:
-            reader, writer = await bench.open()
-            for line in NONSENSE:
-                writer.write(line + b"\n")
-                reply = json.loads(await reader.readline())
-                assert reply["ok"] is False
-                assert reply["error"]
-            writer.write(b'\n{"op":"sta')
-            await writer.drain()
-            writer.write(b'tus"}\n{"op":"health"}\n')
-            assert json.loads(await reader.readline())["node"] == 0
-            assert json.loads(await reader.readline())["healthy"] is True
+async def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path):
+    async with Bench(tmp_path) as bench:
+        reader, writer = await bench.open()
+        for line in NONSENSE:
+            writer.write(line + b"\n")
+            reply = json.loads(await reader.readline())
+            assert reply["ok"] is False
+            assert reply["error"]
+        writer.write(b'\n{"op":"sta')
+        await writer.drain()
+        writer.write(b'tus"}\n{"op":"health"}\n')
+        assert json.loads(await reader.readline())["node"] == 0
+        assert json.loads(await reader.readline())["healthy"] is True
+        writer.close()
+
+
+async def test_rule_52_an_endless_line_is_rejected(tmp_path):
+    async with Bench(tmp_path) as bench:
+        reader, writer = await bench.open()
+        writer.write(b"x" * (MAX_LINE + 1))
+        assert "longer than" in json.loads(await reader.readline())["error"]
+        assert await reader.read() == b""
+        writer.close()
+
+
+async def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path):
+    async with Bench(tmp_path, line_seconds=0.05) as bench:
+        reader, writer = await bench.open()
+        writer.write(b'{"op":')
+        assert await reader.read() == b""
+        writer.close()
+
+
+async def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
+    async with Bench(tmp_path, line_seconds=3600) as bench:
+        idle = [await bench.open() for _ in range(3 * MAX_CONNECTIONS)]
+        assert (await bench.ask(op="status"))["ok"] is True
+        await eventually(lambda: sum(not reader.at_eof() for reader, _ in idle) < MAX_CONNECTIONS)
+        for _, writer in idle:
             writer.close()
-
-    run(main())
-
-
-def test_rule_52_an_endless_line_is_rejected(tmp_path):
-    async def main():
-        async with Bench(tmp_path) as bench:
-            reader, writer = await bench.open()
-            writer.write(b"x" * (MAX_LINE + 1))
-            assert "longer than" in json.loads(await reader.readline())["error"]
-            assert await reader.read() == b""
-            writer.close()
-
-    run(main())
-
-
-def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path):
-    async def main():
-        async with Bench(tmp_path, line_seconds=0.05) as bench:
-            reader, writer = await bench.open()
-            writer.write(b'{"op":')
-            assert await reader.read() == b""
-            writer.close()
-
-    run(main())
-
-
-def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
-    async def main():
-        async with Bench(tmp_path, line_seconds=3600) as bench:
-            idle = [await bench.open() for _ in range(3 * MAX_CONNECTIONS)]
-            assert (await bench.ask(op="status"))["ok"] is True
-            await eventually(lambda: sum(not reader.at_eof() for reader, _ in idle) < MAX_CONNECTIONS)
-            for _, writer in idle:
-                writer.close()
-
-    run(main())
 
 
 @each_loop
 @pytest.mark.parametrize("error", [ValueError("a bug"), OSError(5, "Input/output error")], ids=["bug", "disk"])
-def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(loop, error, tmp_path):
-    async def main():
-        caught: list[object] = []
-        asyncio.get_running_loop().set_exception_handler(lambda _, context: caught.append(context.get("exception")))
-        async with Bench(tmp_path) as bench:
-            bench.driver.error = error
-            with pytest.raises(OSError, match=r"closed the connection|reset"):
-                await bench.ask(op="status")
-            assert caught[0] is error
-
-    run(main(), loop)
+async def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(error, tmp_path):
+    caught: list[object] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: caught.append(context.get("exception")))
+    async with Bench(tmp_path) as bench:
+        bench.driver.error = error
+        with pytest.raises(OSError, match=r"closed the connection|reset"):
+            await bench.ask(op="status")
+        assert caught[0] is error
 
 
 def test_ask_reports_why_no_node_responds_and_finds_the_socket_of_an_older_version(tmp_path):

@@ -22,47 +22,41 @@ def load(plan: Plan, nodes: list[OneNode], name: str) -> Any:
 
 
 @pytest.mark.parametrize(("clients", "in_flight"), [(1, 1), (5, 1), (3, 64)])
-def test_counted_messages_are_in_the_file(clients, in_flight):
-    async def run():
-        async with OneNode(0) as first, OneNode(1) as second:
-            plan = Plan(clients, in_flight, 16, 0.3, 0.1)
-            report = await load(plan, [first, second], "b")
-            written = [*first.file, *second.file]
-            assert report["acked"] == len(written) > 0
-            assert report["unknown"] == 0
-            assert report["errors"] == {}
-            assert 0 < report["messages"] <= report["acked"]
-            assert sum(times for _, times in report["histogram"]) == report["messages"]
-            assert report["p50_us"] <= report["p99_us"] <= report["max_us"]
-            assert {message.session for message in written} == {f"b.{client}" for client in range(clients)}
-            assert all(f"- message: {message.seq:016}\n".encode() in message.block for message in written)
-
-    asyncio.run(run())
+async def test_counted_messages_are_in_the_file(clients, in_flight):
+    async with OneNode(0) as first, OneNode(1) as second:
+        plan = Plan(clients, in_flight, 16, 0.3, 0.1)
+        report = await load(plan, [first, second], "b")
+        written = [*first.file, *second.file]
+        assert report["acked"] == len(written) > 0
+        assert report["unknown"] == 0
+        assert report["errors"] == {}
+        assert 0 < report["messages"] <= report["acked"]
+        assert sum(times for _, times in report["histogram"]) == report["messages"]
+        assert report["p50_us"] <= report["p99_us"] <= report["max_us"]
+        assert {message.session for message in written} == {f"b.{client}" for client in range(clients)}
+        assert all(f"- message: {message.seq:016}\n".encode() in message.block for message in written)
 
 
-def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
-    async def run():
-        async with OneNode(1) as stays:
-            goes = OneNode(0)
-            await goes.gateway.start()
-            stays.last = goes.last  # both nodes know the sessions, as a cluster does
-            plan = Plan(1, 4, 16, 1.0, 0.0)
-            addresses = [goes.address, stays.address]
-            running = asyncio.ensure_future(asyncio.to_thread(bench.run, plan, addresses, "b", nodes=[0, 1], history=tmp_path))
-            while len(goes.file) < 20:
-                await asyncio.sleep(0.01)
-            await goes.gateway.close()
-            report = await running
-            assert sum(report["errors"].values()) >= 1
-            assert report["unknown"] == 0
-            assert len(stays.file) > 0
-            seqs = [message.seq for message in (*goes.file, *stays.file)]
-            assert sorted(set(seqs)) == list(range(1, report["acked"] + 1))
-            assert report["noted"] == report["acked"]
-            verification = verified(tmp_path, [message.block for message in (*goes.file, *stays.file)])
-            assert {verdict.status for verdict in verification.verdicts if verdict.rule in HISTORY_RULES} == {Status.PASS}
-
-    asyncio.run(run())
+async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
+    async with OneNode(1) as stays:
+        goes = OneNode(0)
+        await goes.gateway.start()
+        stays.last = goes.last  # both nodes know the sessions, as a cluster does
+        plan = Plan(1, 4, 16, 1.0, 0.0)
+        addresses = [goes.address, stays.address]
+        running = asyncio.ensure_future(asyncio.to_thread(bench.run, plan, addresses, "b", nodes=[0, 1], history=tmp_path))
+        while len(goes.file) < 20:
+            await asyncio.sleep(0.01)
+        await goes.gateway.close()
+        report = await running
+        assert sum(report["errors"].values()) >= 1
+        assert report["unknown"] == 0
+        assert len(stays.file) > 0
+        seqs = [message.seq for message in (*goes.file, *stays.file)]
+        assert sorted(set(seqs)) == list(range(1, report["acked"] + 1))
+        assert report["noted"] == report["acked"]
+        verification = verified(tmp_path, [message.block for message in (*goes.file, *stays.file)])
+        assert {verdict.status for verdict in verification.verdicts if verdict.rule in HISTORY_RULES} == {Status.PASS}
 
 
 def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path):
@@ -84,19 +78,16 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
     assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 
 
-def test_the_program_prints_one_json_line():
-    async def run():
-        async with OneNode(0) as node:
-            words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
-            command = [sys.executable, "-m", "node_runtime", "bench", *words]
-            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
-            out, _ = await asyncio.wait_for(process.communicate(), 30)
-            assert process.returncode == 0
-            report = json.loads(out)
-            assert report["clients"] == 2
-            assert report["acked"] == len(node.file)
-
-    asyncio.run(run())
+async def test_the_program_prints_one_json_line():
+    async with OneNode(0) as node:
+        words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
+        command = [sys.executable, "-m", "node_runtime", "bench", *words]
+        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+        out, _ = await asyncio.wait_for(process.communicate(), 30)
+        assert process.returncode == 0
+        report = json.loads(out)
+        assert report["clients"] == 2
+        assert report["acked"] == len(node.file)
 
 
 def test_without_any_node_bench_fails_with_a_reason(capsys):

@@ -11,49 +11,37 @@ from tests.component.test_client import texts
 from tests.waiting import eventually
 
 
-def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages():
-    async def work():
-        async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
-            addresses = [stranger.address, node.address]
-            async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
-                assert (await client.append("a")).node == 1
-            assert (texts(stranger), texts(node)) == ([], ["a"])
-            assert set(stranger.refused) == {"wrong_cluster"}
-
-    asyncio.run(work())
+async def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages():
+    async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
+        addresses = [stranger.address, node.address]
+        async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
+            assert (await client.append("a")).node == 1
+        assert (texts(stranger), texts(node)) == ([], ["a"])
+        assert set(stranger.refused) == {"wrong_cluster"}
 
 
-def test_a_client_ignores_the_numbers_of_another_cluster():
-    async def work():
-        async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
-            assert await ask_last_seq([node.address], "c1", "mine") == 0
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.5):
-                    await ask_last_seq([stranger.address], "c1", "mine")
-            assert len(stranger.refused) > 0
-
-    asyncio.run(work())
+async def test_a_client_ignores_the_numbers_of_another_cluster():
+    async with OneNode(cluster="other") as stranger, OneNode(cluster="mine") as node:
+        assert await ask_last_seq([node.address], "c1", "mine") == 0
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.5):
+                await ask_last_seq([stranger.address], "c1", "mine")
+        assert len(stranger.refused) > 0
 
 
-def test_a_client_without_a_cluster_name_is_served_by_any_node():
-    async def work():
-        async with OneNode(cluster="other") as node, Client([node.address], "c1") as client:
-            assert (await client.append("a")).seq == 1
-        assert node.refused == []
-
-    asyncio.run(work())
+async def test_a_client_without_a_cluster_name_is_served_by_any_node():
+    async with OneNode(cluster="other") as node, Client([node.address], "c1") as client:
+        assert (await client.append("a")).seq == 1
+    assert node.refused == []
 
 
-def test_a_client_of_another_cluster_is_disconnected_with_a_reason():
-    async def work():
-        async with OneNode(cluster="other") as node:
-            reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
-            writer.write(b'{"op":"hello","session":"c1","cluster":"mine"}\n{"op":"status"}\n')
-            answer = await reader.read()
-            assert answer.count(b"\n") == 1
-            assert b'"code":"wrong_cluster"' in answer
-            assert b"cluster other" in answer
-            writer.close()
-            await eventually(lambda: node.gateway.connections == 0)
-
-    asyncio.run(work())
+async def test_a_client_of_another_cluster_is_disconnected_with_a_reason():
+    async with OneNode(cluster="other") as node:
+        reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
+        writer.write(b'{"op":"hello","session":"c1","cluster":"mine"}\n{"op":"status"}\n')
+        answer = await reader.read()
+        assert answer.count(b"\n") == 1
+        assert b'"code":"wrong_cluster"' in answer
+        assert b"cluster other" in answer
+        writer.close()
+        await eventually(lambda: node.gateway.connections == 0)

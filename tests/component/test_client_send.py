@@ -20,7 +20,7 @@ from tests.component.gateway_node import OneNode
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_client import texts
 from tests.projects import generated
-from tests.waiting import LIMIT, run
+from tests.waiting import LIMIT
 from votesync_cli.actions.sending import LineBatch, over_the_network, run_client
 from votesync_cli.commands.send import receipts, send_batches
 from votesync_cli.engines.base import Finished
@@ -33,68 +33,52 @@ async def stream(*lines: str) -> AsyncIterator[str]:
         yield line
 
 
-def test_lines_are_sent_in_order_and_an_invalid_one_is_reported():
-    async def work():
-        async with OneNode() as node:
-            replies: list[dict[str, Any]] = []
-            assert not await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "b\x00", "c"), replies.append)
-            assert texts(node) == ["a", "c"]
-            assert [(reply["line"], "U+0000" in reply["error"]) for reply in replies if not reply["ok"]] == [(2, True)]
-            assert await send_lines(Order(((0, node.address),), "s1"), stream("d"), replies.append)
-            assert await send_lines(Order(((0, node.address),), "s1"), stream("e"), replies.append)
-            assert (replies[-1]["session"], replies[-1]["seq"]) == ("s1", 2)
-
-    run(work())
+async def test_lines_are_sent_in_order_and_an_invalid_one_is_reported():
+    async with OneNode() as node:
+        replies: list[dict[str, Any]] = []
+        assert not await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "b\x00", "c"), replies.append)
+        assert texts(node) == ["a", "c"]
+        assert [(reply["line"], "U+0000" in reply["error"]) for reply in replies if not reply["ok"]] == [(2, True)]
+        assert await send_lines(Order(((0, node.address),), "s1"), stream("d"), replies.append)
+        assert await send_lines(Order(((0, node.address),), "s1"), stream("e"), replies.append)
+        assert (replies[-1]["session"], replies[-1]["seq"]) == ("s1", 2)
 
 
-def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out():
-    async def work():
-        async with OneNode() as node:
-            replies: list[dict[str, Any]] = []
-            await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
-            page = receipts(replies, 2, before=5).page
-            assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in "".join(map(str, page))
-            assert "--encoding cp1252" in str(page[-2])
-
-    run(work())
+async def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out():
+    async with OneNode() as node:
+        replies: list[dict[str, Any]] = []
+        await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
+        page = receipts(replies, 2, before=5).page
+        assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in "".join(map(str, page))
+        assert "--encoding cp1252" in str(page[-2])
 
 
-def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():
-    async def work():
-        async with OneNode() as node:
-            replies: list[dict[str, Any]] = []
-            for lines in (("a", "b"), ("a", "b", "c")):
-                assert await send_lines(Order(((0, node.address),), "s1", first=1, time=500), stream(*lines), replies.append)
-            assert texts(node) == ["a", "b", "c"]
-            assert [reply["seq"] for reply in replies] == [1, 2, 1, 2, 3]
-
-    run(work())
+async def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():
+    async with OneNode() as node:
+        replies: list[dict[str, Any]] = []
+        for lines in (("a", "b"), ("a", "b", "c")):
+            assert await send_lines(Order(((0, node.address),), "s1", first=1, time=500), stream(*lines), replies.append)
+        assert texts(node) == ["a", "b", "c"]
+        assert [reply["seq"] for reply in replies] == [1, 2, 1, 2, 3]
 
 
-def test_send_reports_a_missing_ack():
-    async def work():
-        async with OneNode() as node:
-            node.is_deciding = False
-            replies: list[dict[str, Any]] = []
-            assert not await send_lines(Order(((0, node.address),), "new", first=1, timeout=0.3), stream("a"), replies.append)
-            assert [(reply["code"], reply["retry"], reply["pending"]) for reply in replies] == [("unknown", True, 1)]
-
-    run(work())
+async def test_send_reports_a_missing_ack():
+    async with OneNode() as node:
+        node.is_deciding = False
+        replies: list[dict[str, Any]] = []
+        assert not await send_lines(Order(((0, node.address),), "new", first=1, timeout=0.3), stream("a"), replies.append)
+        assert [(reply["code"], reply["retry"], reply["pending"]) for reply in replies] == [("unknown", True, 1)]
 
 
-def test_sent_lines_have_a_history_too(tmp_path):
+async def test_sent_lines_have_a_history_too(tmp_path):
     """A session of `send` has a history from its first message on; a second run continues it."""
 
     receipts: list[dict[str, object]] = []
-
-    async def work():
-        async with OneNode() as node:
-            order = Order(((0, node.address),), "send-1", first=1, time=500, shared_dir=str(tmp_path))
-            for lines in (("a", "b"), ("a", "b", "c")):
-                assert await send_lines(order, stream(*lines), receipts.append)
-            assert await send_lines(replace(order, session="named"), stream("x"), receipts.append)
-
-    run(work())
+    async with OneNode() as node:
+        order = Order(((0, node.address),), "send-1", first=1, time=500, shared_dir=str(tmp_path))
+        for lines in (("a", "b"), ("a", "b", "c")):
+            assert await send_lines(order, stream(*lines), receipts.append)
+        assert await send_lines(replace(order, session="named"), stream("x"), receipts.append)
     [path] = (tmp_path / "history").iterdir()
     events = [json.loads(line) for line in path.read_text().splitlines()]
     assert [event["event"] for event in events][:2] == ["begin", "invoke"]
@@ -105,39 +89,31 @@ def test_sent_lines_have_a_history_too(tmp_path):
 ODD = "a\rb\nc\u2028d\ne\r\nf\n"  # four lines: nothing but a line feed ends one
 
 
-def test_each_line_of_standard_input_has_one_reply():
-    async def work():
-        async with OneNode() as node:
-            words = ["-m", "node_runtime", "client", "send", "--node", str(node.address)]
-            client = partial(subprocess.run, [sys.executable, *words], input=ODD.encode(), capture_output=True, check=False)
-            sent = await asyncio.to_thread(client)
-            assert sorted(json.loads(line)["ok"] for line in sent.stdout.splitlines()) == [False, False, True, True]
-            assert texts(node) == ["e", "f"]
-
-    run(work())
+async def test_each_line_of_standard_input_has_one_reply():
+    async with OneNode() as node:
+        words = ["-m", "node_runtime", "client", "send", "--node", str(node.address)]
+        client = partial(subprocess.run, [sys.executable, *words], input=ODD.encode(), capture_output=True, check=False)
+        sent = await asyncio.to_thread(client)
+        assert sorted(json.loads(line)["ok"] for line in sent.stdout.splitlines()) == [False, False, True, True]
+        assert texts(node) == ["e", "f"]
 
 
-def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path):
-    async def work():
-        async with OneNode() as node:
-            replies: list[dict[str, Any]] = []
-            assert await send_lines(Order(((0, node.address),), "job", first=1), stream("a", "b"), replies.append)
-            access = tmp_path / "team.votesync"
-            fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
-            access.write_text(json.dumps(fields))
-            batches = iter([b"no\x00\n", ODD.encode()])
-            sent = partial(
-                send_batches, over_the_network(access, None, failover=True), batches, "job", None, None, timeout=LIMIT
-            )
-            answers = await asyncio.to_thread(lambda: list(sent()))
-            assert [answer.page[-1] for answer in answers] == [
-                "1 of 1 line was not acknowledged.",
-                "2 of 4 lines were not acknowledged.",
-            ]
-            assert texts(node) == ["a", "b", "e", "f"]
-            assert [row["line"] for answer in answers for row in answer.to_json() if not row["ok"]] == [1, 2, 3]
-
-    run(work())
+async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path):
+    async with OneNode() as node:
+        replies: list[dict[str, Any]] = []
+        assert await send_lines(Order(((0, node.address),), "job", first=1), stream("a", "b"), replies.append)
+        access = tmp_path / "team.votesync"
+        fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
+        access.write_text(json.dumps(fields))
+        batches = iter([b"no\x00\n", ODD.encode()])
+        sent = partial(send_batches, over_the_network(access, None, failover=True), batches, "job", None, None, timeout=LIMIT)
+        answers = await asyncio.to_thread(lambda: list(sent()))
+        assert [answer.page[-1] for answer in answers] == [
+            "1 of 1 line was not acknowledged.",
+            "2 of 4 lines were not acknowledged.",
+        ]
+        assert texts(node) == ["a", "b", "e", "f"]
+        assert [row["line"] for answer in answers for row in answer.to_json() if not row["ok"]] == [1, 2, 3]
 
 
 class FullDisk(MemoryEngine):

@@ -9,7 +9,7 @@ from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.config import Address
 from tests.component.gateway_node import OneNode
 from tests.component.test_client import Relay, texts
-from tests.waiting import eventually, run
+from tests.waiting import eventually
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Report, Status
@@ -30,36 +30,30 @@ def verified(directory: Path, blocks: list[bytes]) -> Report:
     return check(output, Evidence(read_histories(directory.glob("*.jsonl"))))
 
 
-def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path):
-    async def work():
-        async with OneNode() as node, Relay(node) as one, Relay(node) as two:
-            node.is_deciding = False
-            client = await start(one.address, two.address, history=tmp_path)
-            talk = asyncio.create_task(client.communicate("".join(f"{number}\n" for number in range(250)).encode()))
-            await eventually(lambda: len(node.queue) == 100)
-            one.is_mute = node.is_deciding = True  # decided, and the answers never come
-            node.decide()
-            one.cut()
-            stdout, complaints = await talk
-            assert stdout.startswith(b"250 lines are in the file"), complaints
-            assert texts(node) == [str(number) for number in range(250)]
-            assert two.connections == 1
-            blocks = [message.block for message in node.file]
-            statuses = {verdict.rule: verdict.status for verdict in verified(tmp_path, blocks).verdicts}
-            assert {statuses[rule] for rule in ("no-loss", "no-duplicate", "no-invention", "real-time")} == {Status.PASS}
-            blocks[120] = blocks[120].replace(b"message: 120", b"message: 121")
-            assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
-
-    run(work())
+async def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path):
+    async with OneNode() as node, Relay(node) as one, Relay(node) as two:
+        node.is_deciding = False
+        client = await start(one.address, two.address, history=tmp_path)
+        talk = asyncio.create_task(client.communicate("".join(f"{number}\n" for number in range(250)).encode()))
+        await eventually(lambda: len(node.queue) == 100)
+        one.is_mute = node.is_deciding = True  # decided, and the answers never come
+        node.decide()
+        one.cut()
+        stdout, complaints = await talk
+        assert stdout.startswith(b"250 lines are in the file"), complaints
+        assert texts(node) == [str(number) for number in range(250)]
+        assert two.connections == 1
+        blocks = [message.block for message in node.file]
+        statuses = {verdict.rule: verdict.status for verdict in verified(tmp_path, blocks).verdicts}
+        assert {statuses[rule] for rule in ("no-loss", "no-duplicate", "no-invention", "real-time")} == {Status.PASS}
+        blocks[120] = blocks[120].replace(b"message: 120", b"message: 121")
+        assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 
 
-def test_an_invalid_line_is_reported():
-    async def work():
-        async with OneNode() as node:
-            client = await start(node.address)
-            _, complaints = await client.communicate(b"a\nb\x1bc\nd\n")
-            assert complaints.startswith(b"line 2: message: has a control character")
-            assert client.returncode == 1
-            assert texts(node) == ["a"]
-
-    run(work())
+async def test_an_invalid_line_is_reported():
+    async with OneNode() as node:
+        client = await start(node.address)
+        _, complaints = await client.communicate(b"a\nb\x1bc\nd\n")
+        assert complaints.startswith(b"line 2: message: has a control character")
+        assert client.returncode == 1
+        assert texts(node) == ["a"]

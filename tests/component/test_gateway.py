@@ -18,7 +18,7 @@ from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import OneNode
 from tests.component.peer_bench import each_loop
-from tests.waiting import LIMIT, eventually, run
+from tests.waiting import LIMIT, eventually
 
 
 async def connect(node: OneNode) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -34,230 +34,191 @@ async def replies(reader: asyncio.StreamReader, count: int) -> list[dict[str, An
     return [json.loads(await reader.readline()) for _ in range(count)]
 
 
-def test_a_conversation_as_in_the_documentation():
-    async def work():
-        async with OneNode(node=1) as node:
+async def test_a_conversation_as_in_the_documentation():
+    async with OneNode(node=1) as node:
+        reader, writer = await connect(node)
+        writer.write(b'{"op":"append","session":"c2","seq":1,"time":368186,"message":"3"}\n')
+        assert await reader.readline() == b'{"ok":true,"session":"c2","seq":1,"round":1,"offset":0}\n'
+        writer.write(b'{"op":"hello","session":"c2"}\n')
+        assert await reader.readline() == b'{"ok":true,"session":"c2","last_seq":1}\n'
+        writer.write(b'{"op":"status"}\n')
+        assert json.loads(await reader.readline())["role"] == "leader"
+        assert [m.block for m in node.file] == [b"Container 1 \nMensagem: client c2 time: 368186 - message: 3\n"]
+        writer.close()
+
+
+async def test_pipelined_requests_are_answered_after_a_half_close():
+    async with OneNode() as node:
+        node.is_deciding = False
+        reader, writer = await connect(node)
+        writer.write(b"".join(line(seq) for seq in range(1, 101))[:-1])
+        writer.write_eof()
+        await eventually(lambda: len(node.queue) == 100)
+        node.decide()
+        assert [r["seq"] for r in await replies(reader, 100)] == list(range(1, 101))
+        assert await reader.read() == b"", "the node closes the connection once everything is answered"
+        await eventually(lambda: node.gateway.connections == 0)
+        writer.close()
+
+
+async def test_the_text_protocol_supports_a_half_close_too():
+    async with OneNode() as node:
+        node.is_deciding = False
+        reader, writer = await connect(node)
+        writer.write(b"client/id{2}/timestamp{1}/message{a}client/id{2}/timestamp{2}/message{b}")
+        writer.write_eof()
+        await eventually(lambda: len(node.queue) == 1)
+        node.decide()
+        await eventually(lambda: len(node.queue) == 1)
+        node.decide()
+        assert await reader.read() == b"committedcommitted"
+        writer.close()
+
+
+async def test_the_first_bytes_may_arrive_one_by_one():
+    async with OneNode() as node:
+        for data, answer in ((b"client/id{2}/timestamp{1}/message{a}", b"comm"), (line(1), b'{"ok')):
             reader, writer = await connect(node)
-            writer.write(b'{"op":"append","session":"c2","seq":1,"time":368186,"message":"3"}\n')
-            assert await reader.readline() == b'{"ok":true,"session":"c2","seq":1,"round":1,"offset":0}\n'
-            writer.write(b'{"op":"hello","session":"c2"}\n')
-            assert await reader.readline() == b'{"ok":true,"session":"c2","last_seq":1}\n'
-            writer.write(b'{"op":"status"}\n')
-            assert json.loads(await reader.readline())["role"] == "leader"
-            assert [m.block for m in node.file] == [b"Container 1 \nMensagem: client c2 time: 368186 - message: 3\n"]
+            for byte in data:
+                writer.write(bytes([byte]))
+                await writer.drain()
+                await asyncio.sleep(0)
+            assert await reader.readexactly(4) == answer
             writer.close()
-
-    run(work())
-
-
-def test_pipelined_requests_are_answered_after_a_half_close():
-    async def work():
-        async with OneNode() as node:
-            node.is_deciding = False
-            reader, writer = await connect(node)
-            writer.write(b"".join(line(seq) for seq in range(1, 101))[:-1])
-            writer.write_eof()
-            await eventually(lambda: len(node.queue) == 100)
-            node.decide()
-            assert [r["seq"] for r in await replies(reader, 100)] == list(range(1, 101))
-            assert await reader.read() == b"", "the node closes the connection once everything is answered"
-            await eventually(lambda: node.gateway.connections == 0)
-            writer.close()
-
-    run(work())
-
-
-def test_the_text_protocol_supports_a_half_close_too():
-    async def work():
-        async with OneNode() as node:
-            node.is_deciding = False
-            reader, writer = await connect(node)
-            writer.write(b"client/id{2}/timestamp{1}/message{a}client/id{2}/timestamp{2}/message{b}")
-            writer.write_eof()
-            await eventually(lambda: len(node.queue) == 1)
-            node.decide()
-            await eventually(lambda: len(node.queue) == 1)
-            node.decide()
-            assert await reader.read() == b"committedcommitted"
-            writer.close()
-
-    run(work())
-
-
-def test_the_first_bytes_may_arrive_one_by_one():
-    async def work():
-        async with OneNode() as node:
-            for data, answer in ((b"client/id{2}/timestamp{1}/message{a}", b"comm"), (line(1), b'{"ok')):
-                reader, writer = await connect(node)
-                for byte in data:
-                    writer.write(bytes([byte]))
-                    await writer.drain()
-                    await asyncio.sleep(0)
-                assert await reader.readexactly(4) == answer
-                writer.close()
-
-    run(work())
 
 
 @pytest.mark.parametrize("data", [b"hello\n", b"x" * (4 * MAX_LINE), b"[" * 60_000 + b"\n", b"\x16\x03\x01\n"])
-def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data):
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            writer.write(data)
-            answer = await reader.read()
-            assert answer.count(b"\n") == 1
-            assert json.loads(answer)["ok"] is False
-            assert len(node.refused) == 1
-            writer.close()
-            await eventually(lambda: node.gateway.connections == 0)
-
-    run(work())
+async def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data):
+    async with OneNode() as node:
+        reader, writer = await connect(node)
+        writer.write(data)
+        answer = await reader.read()
+        assert answer.count(b"\n") == 1
+        assert json.loads(answer)["ok"] is False
+        assert len(node.refused) == 1
+        writer.close()
+        await eventually(lambda: node.gateway.connections == 0)
 
 
 @pytest.mark.parametrize("data", [b'{"op":', b"clie", b"client/id{2}/timest"])
-def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
-    async def work():
-        async with OneNode() as node:
-            idle_reader, idle = await connect(node)
-            reader, writer = await connect(node)
-            writer.write(data)
-            assert b"the request was incomplete" in await reader.read()
-            assert node.refused == ["half_line"]
-            idle.write(line(1))
-            assert (await replies(idle_reader, 1))[0]["ok"]
-            for one in (idle, writer):
-                one.close()
-
-    run(work())
+async def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
+    async with OneNode() as node:
+        idle_reader, idle = await connect(node)
+        reader, writer = await connect(node)
+        writer.write(data)
+        assert b"the request was incomplete" in await reader.read()
+        assert node.refused == ["half_line"]
+        idle.write(line(1))
+        assert (await replies(idle_reader, 1))[0]["ok"]
+        for one in (idle, writer):
+            one.close()
 
 
-def test_rule_52_single_bytes_do_not_extend_the_deadline():
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            ended = asyncio.ensure_future(reader.read())
-            while not ended.done():
-                writer.write(b" ")
-                await asyncio.sleep(0.02)
-            assert b"the request was incomplete" in ended.result()
-            writer.close()
-
-    run(work())
+async def test_rule_52_single_bytes_do_not_extend_the_deadline():
+    async with OneNode() as node:
+        reader, writer = await connect(node)
+        ended = asyncio.ensure_future(reader.read())
+        while not ended.done():
+            writer.write(b" ")
+            await asyncio.sleep(0.02)
+        assert b"the request was incomplete" in ended.result()
+        writer.close()
 
 
-def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
+async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
     """A program that opens connections and never closes them locks nobody out."""
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 3)
-
-    async def work():
-        async with OneNode() as node:
-            node.is_deciding = False
-            waiting, leaked, new = [await connect(node) for _ in range(3)]
-            waiting[1].write(line(1))
-            await eventually(lambda: len(node.queue) == 1 and node.gateway.connections == 3)
-            others = [await connect(node) for _ in range(2)]
-            for reader, _ in (leaked, new):
-                assert json.loads(await reader.read())["code"] == "idle"
-            for number, (_, writer) in enumerate(others):
-                writer.write(line(1, session=f"other{number}"))
-            await eventually(lambda: len(node.queue) == 3)
-            reader, last = await connect(node)
-            assert json.loads(await reader.read())["code"] == "too_many", "all wait for an answer"
-            node.decide()
-            for reader, _ in (waiting, *others):
-                assert (await replies(reader, 1))[0]["ok"]
-            for writer in (last, *(one for _, one in (waiting, leaked, new, *others))):
-                writer.close()
-
-    run(work())
-
-
-def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
-    monkeypatch.setattr(inboxes, "INBOXES", 200_000)
-
-    async def work():
-        async with OneNode(half_line_s=LIMIT) as node:
-            text = "x" * 16_000
-            pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
-            clients = [await connect(node) for _ in range(30)]
-            for number, (_, writer) in enumerate(clients):
-                whole = f'{{"op":"append","session":"s{number}","seq":1,"messages":[{pairs}]}}\n'.encode()
-                writer.write(whole[:-1])
-            memory = node.gateway.inboxes
-            await eventually(lambda: memory.is_over_budget and len(memory.waiting) > 10)
-            assert memory.held < 200_000 + 64 * 1024 + 30 * 4096
-            reader, writer = await connect(node)
-            writer.write(line(1))
-            assert (await replies(reader, 1))[0]["ok"], "small requests are none of it"
-            for _, other in clients:
-                other.write(b"\n")
-            for each, _ in clients:
-                assert (await replies(each, 1))[0]["seq"] == 4
-            for other in (writer, *(one for _, one in clients)):
-                other.close()
-
-    run(work())
-
-
-def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
-    monkeypatch.setattr(inboxes, "INBOXES", 0)
-    monkeypatch.setattr(gateway, "_HURRIED_S", LIMIT)
-
-    async def work():
-        async with OneNode(half_line_s=LIMIT) as node:
-            (_, stalled), (reader, writer) = await connect(node), await connect(node)
-            stalled.write(b'{"op":')
-            await eventually(lambda: node.gateway.inboxes.held)
-            writer.write(line(1, "x" * 16_000))
-            await eventually(lambda: node.gateway.inboxes.waiting)
-            node.gateway.expect(*node.gateway.inboxes.waiting, 0)
-            assert json.loads(await reader.read())["code"] == "busy"
-            for one in (stalled, writer):
-                one.close()
-
-    run(work())
-
-
-def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
-    async def work():
-        async with OneNode() as node:
-            held = []
-            monkeypatch.setattr(ClientConnection, "_is_limited", lambda _: True)
-            monkeypatch.setattr(node.gateway.pacer, "enqueue", lambda *_, **__: held.append(node.gateway.inboxes.held))
-            _, writer = await connect(node)
-            writer.write(line(1))
-            await eventually(lambda: held)
-            assert held == [len(line(1))]
+    async with OneNode() as node:
+        node.is_deciding = False
+        waiting, leaked, new = [await connect(node) for _ in range(3)]
+        waiting[1].write(line(1))
+        await eventually(lambda: len(node.queue) == 1 and node.gateway.connections == 3)
+        others = [await connect(node) for _ in range(2)]
+        for reader, _ in (leaked, new):
+            assert json.loads(await reader.read())["code"] == "idle"
+        for number, (_, writer) in enumerate(others):
+            writer.write(line(1, session=f"other{number}"))
+        await eventually(lambda: len(node.queue) == 3)
+        reader, last = await connect(node)
+        assert json.loads(await reader.read())["code"] == "too_many", "all wait for an answer"
+        node.decide()
+        for reader, _ in (waiting, *others):
+            assert (await replies(reader, 1))[0]["ok"]
+        for writer in (last, *(one for _, one in (waiting, leaked, new, *others))):
             writer.close()
 
-    run(work())
+
+async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
+    monkeypatch.setattr(inboxes, "INBOXES", 200_000)
+    async with OneNode(half_line_s=LIMIT) as node:
+        text = "x" * 16_000
+        pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
+        clients = [await connect(node) for _ in range(30)]
+        for number, (_, writer) in enumerate(clients):
+            whole = f'{{"op":"append","session":"s{number}","seq":1,"messages":[{pairs}]}}\n'.encode()
+            writer.write(whole[:-1])
+        memory = node.gateway.inboxes
+        await eventually(lambda: memory.is_over_budget and len(memory.waiting) > 10)
+        assert memory.held < 200_000 + 64 * 1024 + 30 * 4096
+        reader, writer = await connect(node)
+        writer.write(line(1))
+        assert (await replies(reader, 1))[0]["ok"], "small requests are none of it"
+        for _, other in clients:
+            other.write(b"\n")
+        for each, _ in clients:
+            assert (await replies(each, 1))[0]["seq"] == 4
+        for other in (writer, *(one for _, one in clients)):
+            other.close()
 
 
-def test_rule_17_a_full_queue_stops_reading_without_loss():
-    async def work():
-        async with OneNode(room=100) as node:
-            node.is_deciding = False
-            reader, writer = await connect(node)
-            total = 20_000
-            writer.write(b"".join(line(seq, "y" * 100) for seq in range(1, total + 1)))
-            await eventually(lambda: len(node.queue) >= 100)
-            status_reader, status = await connect(node)
-            status.write(b'{"op":"status"}\n')
-            assert (await replies(status_reader, 1))[0]["ok"], "questions are answered in the meantime"
-            got: list[int] = []
-            while len(got) < total:
-                waiting = len(node.queue)
-                node.decide()
-                got += [r["seq"] for r in await replies(reader, waiting)]
-                await asyncio.sleep(0)
-            assert got == list(range(1, total + 1))
-            assert node.most_queued < 100 + 4 * SLICE, "bounded by its part of the room and a few slices"
-            assert len(node.file) == total
-            for one in (writer, status):
-                one.close()
+async def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
+    monkeypatch.setattr(inboxes, "INBOXES", 0)
+    monkeypatch.setattr(gateway, "_HURRIED_S", LIMIT)
+    async with OneNode(half_line_s=LIMIT) as node:
+        (_, stalled), (reader, writer) = await connect(node), await connect(node)
+        stalled.write(b'{"op":')
+        await eventually(lambda: node.gateway.inboxes.held)
+        writer.write(line(1, "x" * 16_000))
+        await eventually(lambda: node.gateway.inboxes.waiting)
+        node.gateway.expect(*node.gateway.inboxes.waiting, 0)
+        assert json.loads(await reader.read())["code"] == "busy"
+        for one in (stalled, writer):
+            one.close()
 
-    run(work())
+
+async def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
+    async with OneNode() as node:
+        held = []
+        monkeypatch.setattr(ClientConnection, "_is_limited", lambda _: True)
+        monkeypatch.setattr(node.gateway.pacer, "enqueue", lambda *_, **__: held.append(node.gateway.inboxes.held))
+        _, writer = await connect(node)
+        writer.write(line(1))
+        await eventually(lambda: held)
+        assert held == [len(line(1))]
+        writer.close()
+
+
+async def test_rule_17_a_full_queue_stops_reading_without_loss():
+    async with OneNode(room=100) as node:
+        node.is_deciding = False
+        reader, writer = await connect(node)
+        total = 20_000
+        writer.write(b"".join(line(seq, "y" * 100) for seq in range(1, total + 1)))
+        await eventually(lambda: len(node.queue) >= 100)
+        status_reader, status = await connect(node)
+        status.write(b'{"op":"status"}\n')
+        assert (await replies(status_reader, 1))[0]["ok"], "questions are answered in the meantime"
+        got: list[int] = []
+        while len(got) < total:
+            waiting = len(node.queue)
+            node.decide()
+            got += [r["seq"] for r in await replies(reader, waiting)]
+            await asyncio.sleep(0)
+        assert got == list(range(1, total + 1))
+        assert node.most_queued < 100 + 4 * SLICE, "bounded by its part of the room and a few slices"
+        assert len(node.file) == total
+        for one in (writer, status):
+            one.close()
 
 
 @contextlib.asynccontextmanager
@@ -284,101 +245,79 @@ async def never_reading(node):
     await eventually(lambda: node.gateway.connections == 0)
 
 
-def test_rule_52_a_client_that_never_reads_is_not_read_either():
-    async def work():
-        async with OneNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
-            assert 0 < connection.unread() < MAX_UNREAD
-
-    run(work())
+async def test_rule_52_a_client_that_never_reads_is_not_read_either():
+    async with OneNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
+        assert 0 < connection.unread() < MAX_UNREAD
 
 
-def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
+async def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
-
-    async def work():
-        async with OneNode(half_line_s=LIMIT) as node, never_reading(node):
-            period = node.gateway.period
-            await eventually(lambda: node.gateway.period > period)
-            assert node.refused == ["slow_reader"]
-
-    run(work())
+    async with OneNode(half_line_s=LIMIT) as node, never_reading(node):
+        period = node.gateway.period
+        await eventually(lambda: node.gateway.period > period)
+        assert node.refused == ["slow_reader"]
 
 
-def test_a_client_that_vanishes_leaves_nothing_behind():
-    async def work():
-        async with OneNode() as node:
-            node.is_deciding = False
-            _, writer = await connect(node)
-            writer.write(line(1) + line(2) + b'{"op"')
-            await eventually(lambda: len(node.queue) == 2)
-            writer.transport.abort()
-            await eventually(lambda: node.gateway.connections == 0)
-            node.decide()
-            assert len(node.file) == 2, "accepted messages are decided anyway"
-
-    run(work())
+async def test_a_client_that_vanishes_leaves_nothing_behind():
+    async with OneNode() as node:
+        node.is_deciding = False
+        _, writer = await connect(node)
+        writer.write(line(1) + line(2) + b'{"op"')
+        await eventually(lambda: len(node.queue) == 2)
+        writer.transport.abort()
+        await eventually(lambda: node.gateway.connections == 0)
+        node.decide()
+        assert len(node.file) == 2, "accepted messages are decided anyway"
 
 
 @each_loop
-def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node(loop):
-    async def work():
-        errors: list[dict[str, Any]] = []
-        asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-        async with OneNode() as node:
-            with socket.create_connection((node.address.host, node.address.port)) as client:
-                client.sendall(b"\n" * 20 + b"garbage\n")  # so many requests that it has hung up when the last one is read
-            await eventually(lambda: errors or (node.refused and not node.gateway.connections))
-            assert errors == [], "in a real node, any of these ends the process (rule 54)"
-            assert node.refused == ["garbage"]
-
-    run(work(), loop)
+async def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node():
+    errors: list[dict[str, Any]] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    async with OneNode() as node:
+        with socket.create_connection((node.address.host, node.address.port)) as client:
+            client.sendall(b"\n" * 20 + b"garbage\n")  # so many requests that it has hung up when the last one is read
+        await eventually(lambda: errors or (node.refused and not node.gateway.connections))
+        assert errors == [], "in a real node, any of these ends the process (rule 54)"
+        assert node.refused == ["garbage"]
 
 
-def test_close_flushes_pending_replies():
-    async def work():
-        node = OneNode()
-        await node.gateway.start()
+async def test_close_flushes_pending_replies():
+    node = OneNode()
+    await node.gateway.start()
+    reader, writer = await connect(node)
+    writer.write(line(1))
+    await eventually(lambda: node.file)
+    await node.gateway.close()
+    assert json.loads(await reader.read())["seq"] == 1
+    writer.close()
+
+
+async def test_clients_that_are_turned_away_are_let_in_again_later():
+    async with OneNode() as node:
         reader, writer = await connect(node)
         writer.write(line(1))
-        await eventually(lambda: node.file)
-        await node.gateway.close()
-        assert json.loads(await reader.read())["seq"] == 1
+        await replies(reader, 1)
+        node.gateway.turn_away(True)
+        with contextlib.suppress(ConnectionResetError):
+            assert await reader.read() == b""
+        writer.close()
+        other, writer = await connect(node)
+        with contextlib.suppress(ConnectionResetError):
+            assert await other.read() == b""
+        writer.close()
+        node.gateway.turn_away(False)
+        reader, writer = await connect(node)
+        writer.write(line(2))
+        assert (await replies(reader, 1))[0]["ok"]
         writer.close()
 
-    run(work())
 
-
-def test_clients_that_are_turned_away_are_let_in_again_later():
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            writer.write(line(1))
-            await replies(reader, 1)
-            node.gateway.turn_away(True)
-            with contextlib.suppress(ConnectionResetError):
-                assert await reader.read() == b""
-            writer.close()
-            other, writer = await connect(node)
-            with contextlib.suppress(ConnectionResetError):
-                assert await other.read() == b""
-            writer.close()
-            node.gateway.turn_away(False)
-            reader, writer = await connect(node)
-            writer.write(line(2))
-            assert (await replies(reader, 1))[0]["ok"]
-            writer.close()
-
-    run(work())
-
-
-def test_a_port_in_use_raises_an_oserror():
-    async def work():
-        async with OneNode() as node:
-            other = OneNode(port=node.address.port)
-            with pytest.raises(OSError, match="address already in use"):
-                await other.gateway.start()
-
-    run(work())
+async def test_a_port_in_use_raises_an_oserror():
+    async with OneNode() as node:
+        other = OneNode(port=node.address.port)
+        with pytest.raises(OSError, match="address already in use"):
+            await other.gateway.start()
 
 
 async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> int:
@@ -390,141 +329,118 @@ async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> 
     return most
 
 
-def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            flood = [await connect(node) for _ in range(16)]
-            await eventually(lambda: node.gateway.connections == 17)
-            for _, flooder in flood:
-                flooder.write(b'{"op":"status"}\n' * 2000)  # the kernel takes it at once
+async def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
+    async with OneNode() as node:
+        reader, writer = await connect(node)
+        flood = [await connect(node) for _ in range(16)]
+        await eventually(lambda: node.gateway.connections == 17)
+        for _, flooder in flood:
+            flooder.write(b'{"op":"status"}\n' * 2000)  # the kernel takes it at once
 
-            async def append():
-                for seq in range(1, 101):
-                    writer.write(line(seq))
-                    assert (await replies(reader, 1))[0]["ok"]
-
-            appending = asyncio.ensure_future(append())
-            assert await most_in_a_turn(lambda: node.questions, appending.done) <= 16 * SLICE
-            appending.result()
-            assert node.questions < 16 * 2000 / 2
-            for one in (writer, *(flooder for _, flooder in flood)):
-                one.close()
-
-    run(work())
-
-
-def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            writer.write(b'{"op":"status"}\n' * 300 + line(1))
-            answering = asyncio.ensure_future(replies(reader, 301))
-            assert await most_in_a_turn(lambda: node.questions, answering.done) <= FREE_BURST + FIRST_SLICE
-            answers = answering.result()
-            assert [answer.get("seq") for answer in answers] == [None] * 300 + [1]
-            writer.close()
-
-    run(work())
-
-
-def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
-    async def work():
-        async with OneNode() as node:
-            reader, writer = await connect(node)
-            writer.write(line(1))
-            assert (await replies(reader, 1))[0]["ok"]
-            flood = [await connect(node) for _ in range(4)]
-            for number, (_, flooder) in enumerate(flood):
-                flooder.write(b"".join(line(seq, session=f"flood{number}") for seq in range(1, 2001)))
-            for seq in range(2, 52):
+        async def append():
+            for seq in range(1, 101):
                 writer.write(line(seq))
                 assert (await replies(reader, 1))[0]["ok"]
-            assert len(node.file) < 4000
-            await eventually(lambda: len(node.file) == 8051)
-            for one in (writer, *(flooder for _, flooder in flood)):
-                one.close()
 
-    run(work())
-
-
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_rule_61_connections_are_accepted_a_few_at_a_time(loop):
-    async def work():
-        async with OneNode() as node:
-            clients = [socket.create_connection((node.address.host, node.address.port)) for _ in range(100)]
-            assert node.gateway.connections == 0
-            gateway_ = node.gateway
-            assert await most_in_a_turn(lambda: gateway_.connections, lambda: gateway_.connections == 100) <= 10
-            for client in clients:
-                client.close()
-
-    run(work(), loop)
+        appending = asyncio.ensure_future(append())
+        assert await most_in_a_turn(lambda: node.questions, appending.done) <= 16 * SLICE
+        appending.result()
+        assert node.questions < 16 * 2000 / 2
+        for one in (writer, *(flooder for _, flooder in flood)):
+            one.close()
 
 
-def test_rule_61_one_connection_a_message_is_no_flood():
-    async def work():
-        async with OneNode() as node:
-            for number in range(100):
-                reader, writer = await connect(node)
-                writer.write(line(1, session=f"s{number}"))
-                assert (await replies(reader, 1))[0]["ok"]
-                writer.close()
-                await eventually(lambda: node.gateway.connections == 0)
-            assert node.gateway._useless == 0
-            assert not node.gateway.has_churn()
+async def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
+    async with OneNode() as node:
+        reader, writer = await connect(node)
+        writer.write(b'{"op":"status"}\n' * 300 + line(1))
+        answering = asyncio.ensure_future(replies(reader, 301))
+        assert await most_in_a_turn(lambda: node.questions, answering.done) <= FREE_BURST + FIRST_SLICE
+        answers = answering.result()
+        assert [answer.get("seq") for answer in answers] == [None] * 300 + [1]
+        writer.close()
 
-    run(work())
+
+async def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
+    async with OneNode() as node:
+        reader, writer = await connect(node)
+        writer.write(line(1))
+        assert (await replies(reader, 1))[0]["ok"]
+        flood = [await connect(node) for _ in range(4)]
+        for number, (_, flooder) in enumerate(flood):
+            flooder.write(b"".join(line(seq, session=f"flood{number}") for seq in range(1, 2001)))
+        for seq in range(2, 52):
+            writer.write(line(seq))
+            assert (await replies(reader, 1))[0]["ok"]
+        assert len(node.file) < 4000
+        await eventually(lambda: len(node.file) == 8051)
+        for one in (writer, *(flooder for _, flooder in flood)):
+            one.close()
 
 
 @each_loop
-def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing(loop):
-    """Clients that come and go quickly make a node careful with new ones; these it has never had."""
+async def test_rule_61_connections_are_accepted_a_few_at_a_time():
+    async with OneNode() as node:
+        clients = [socket.create_connection((node.address.host, node.address.port)) for _ in range(100)]
+        assert node.gateway.connections == 0
+        gateway_ = node.gateway
+        assert await most_in_a_turn(lambda: gateway_.connections, lambda: gateway_.connections == 100) <= 10
+        for client in clients:
+            client.close()
 
-    async def work():
-        async with OneNode() as node:
-            address = node.address.host, node.address.port
-            for number in range(100):
-                with socket.create_connection(address) as client:
-                    if number % 2:  # end with a reset, as what crashes does
-                        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            reader, writer = await asyncio.open_connection(*address)
-            writer.write(b'{"op":"status"}\n')
-            assert json.loads(await reader.readline())["ok"]
-            assert not node.gateway.has_churn()
+
+async def test_rule_61_one_connection_a_message_is_no_flood():
+    async with OneNode() as node:
+        for number in range(100):
+            reader, writer = await connect(node)
+            writer.write(line(1, session=f"s{number}"))
+            assert (await replies(reader, 1))[0]["ok"]
             writer.close()
+            await eventually(lambda: node.gateway.connections == 0)
+        assert node.gateway._useless == 0
+        assert not node.gateway.has_churn()
 
-    run(work(), loop)
+
+@each_loop
+async def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing():
+    """Clients that come and go quickly make a node careful with new ones; these it has never had."""
+    async with OneNode() as node:
+        address = node.address.host, node.address.port
+        for number in range(100):
+            with socket.create_connection(address) as client:
+                if number % 2:  # end with a reset, as what crashes does
+                    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        reader, writer = await asyncio.open_connection(*address)
+        writer.write(b'{"op":"status"}\n')
+        assert json.loads(await reader.readline())["ok"]
+        assert not node.gateway.has_churn()
+        writer.close()
 
 
-def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_first_message_only(
+async def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_first_message_only(
     monkeypatch,
 ):
     """After a node's restart, all of its clients connect at once."""
+    async with OneNode() as node:
+        limited: list[bool] = []
+        enqueue = node.gateway.pacer.enqueue
 
-    async def work():
-        async with OneNode() as node:
-            limited: list[bool] = []
-            enqueue = node.gateway.pacer.enqueue
+        def noted(client, *, is_limited):
+            limited.append(is_limited)
+            enqueue(client, is_limited=is_limited)
 
-            def noted(client, *, is_limited):
-                limited.append(is_limited)
-                enqueue(client, is_limited=is_limited)
-
-            monkeypatch.setattr(node.gateway.pacer, "enqueue", noted)
-            writers = [(await connect(node))[1] for _ in range(20)]
-            await eventually(lambda: node.gateway.connections == 20)
-            for writer in writers:
-                writer.close()
-            await eventually(lambda: node.gateway.connections == 0)
-            reader, writer = await connect(node)
-            for seq in range(1, 10):
-                writer.write(line(seq))
-                assert json.loads(await reader.readline())["ok"]
-            assert limited in ([True], []), "none where the machine took a second until here"
+        monkeypatch.setattr(node.gateway.pacer, "enqueue", noted)
+        writers = [(await connect(node))[1] for _ in range(20)]
+        await eventually(lambda: node.gateway.connections == 20)
+        for writer in writers:
             writer.close()
-
-    run(work())
+        await eventually(lambda: node.gateway.connections == 0)
+        reader, writer = await connect(node)
+        for seq in range(1, 10):
+            writer.write(line(seq))
+            assert json.loads(await reader.readline())["ok"]
+        assert limited in ([True], []), "none where the machine took a second until here"
+        writer.close()
 
 
 def seed_client(number: int, messages: int, address: tuple[str, int], asleep: threading.Event) -> list[str]:
@@ -549,23 +465,20 @@ def seed_client(number: int, messages: int, address: tuple[str, int], asleep: th
     return answers
 
 
-def test_five_of_the_seeds_clients_at_once():
-    async def work():
-        async with OneNode() as node:
-            node.leader = False
-            asleep = threading.Event()
-            address = (node.address.host, node.address.port)
-            clients = [asyncio.to_thread(seed_client, number, 20, address, asleep) for number in range(5)]
-            results = asyncio.gather(*clients)
-            await eventually(asleep.is_set)
-            node.leader = True
-            for answers in await results:
-                assert answers.count("committed") == 20
-                assert set(answers) <= {"committed", "sleep"}
-            bodies = [m.block.decode().splitlines()[1] for m in node.file]
-            wanted = [f"Mensagem: client {c} time: {1000 * c + n} - message: {n}" for c in range(5) for n in range(20)]
-            assert sorted(bodies) == sorted(wanted)
-            assert len({m.session for m in node.file}) == 5
-            await eventually(lambda: node.gateway.connections == 0)
-
-    run(work())
+async def test_five_of_the_seeds_clients_at_once():
+    async with OneNode() as node:
+        node.leader = False
+        asleep = threading.Event()
+        address = (node.address.host, node.address.port)
+        clients = [asyncio.to_thread(seed_client, number, 20, address, asleep) for number in range(5)]
+        results = asyncio.gather(*clients)
+        await eventually(asleep.is_set)
+        node.leader = True
+        for answers in await results:
+            assert answers.count("committed") == 20
+            assert set(answers) <= {"committed", "sleep"}
+        bodies = [m.block.decode().splitlines()[1] for m in node.file]
+        wanted = [f"Mensagem: client {c} time: {1000 * c + n} - message: {n}" for c in range(5) for n in range(20)]
+        assert sorted(bodies) == sorted(wanted)
+        assert len({m.session for m in node.file}) == 5
+        await eventually(lambda: node.gateway.connections == 0)

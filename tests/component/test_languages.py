@@ -12,7 +12,7 @@ import pytest
 from node_runtime.protocol.config import Address
 from tests.component.gateway_node import OneNode
 from tests.component.test_client import Relay, texts
-from tests.waiting import eventually, run
+from tests.waiting import eventually
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "PROTOCOL.md"
 PROGRAMS = {
@@ -35,36 +35,30 @@ async def start(name: str, directory: Path, *nodes: Address) -> Process:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name, tmp_path):
-    async def work():
-        async with OneNode() as node, Relay(node) as one, Relay(node) as two:
-            node.is_deciding = False
-            client = await start(name, tmp_path, one.address, two.address)
-            talk = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
-            await eventually(lambda: len(node.queue) == 1 or talk.done())
-            first, other = (one, two) if one.connections else (two, one)
-            first.is_mute = node.is_deciding = True  # decided, and the answer never comes
-            node.decide()
-            first.cut()
-            _, complaints = await talk
-            assert client.returncode == 0, complaints.decode()
-            assert texts(node) == LINES
-            assert (first.connections, other.connections) == (1, 1)
-
-    run(work())
+async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name, tmp_path):
+    async with OneNode() as node, Relay(node) as one, Relay(node) as two:
+        node.is_deciding = False
+        client = await start(name, tmp_path, one.address, two.address)
+        talk = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
+        await eventually(lambda: len(node.queue) == 1 or talk.done())
+        first, other = (one, two) if one.connections else (two, one)
+        first.is_mute = node.is_deciding = True  # decided, and the answer never comes
+        node.decide()
+        first.cut()
+        _, complaints = await talk
+        assert client.returncode == 0, complaints.decode()
+        assert texts(node) == LINES
+        assert (first.connections, other.connections) == (1, 1)
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_a_line_that_can_never_be_written_ends_the_program(name, tmp_path):
-    async def work():
-        async with OneNode() as node:
-            client = await start(name, tmp_path, node.address)
-            _, complaints = await client.communicate(b"a\n" + b"b" * 20_000 + b"\nc\n")
-            assert client.returncode == 1
-            assert b"message" in complaints
-            assert texts(node) == ["a"]
-
-    run(work())
+async def test_a_line_that_can_never_be_written_ends_the_program(name, tmp_path):
+    async with OneNode() as node:
+        client = await start(name, tmp_path, node.address)
+        _, complaints = await client.communicate(b"a\n" + b"b" * 20_000 + b"\nc\n")
+        assert client.returncode == 1
+        assert b"message" in complaints
+        assert texts(node) == ["a"]
 
 
 def test_each_program_is_short():

@@ -9,7 +9,7 @@ import pytest
 
 from node_runtime.tls import NODE_NAME, read_token
 from tests.component.gateway_node import OneNode
-from tests.waiting import eventually, run
+from tests.waiting import eventually
 from votesync_cli.project.authority import open_authority
 
 
@@ -33,25 +33,22 @@ def request(port: int, method: str, path: str, headers: Mapping[str, str]) -> tu
     return answer.status, answer.headers["Content-Type"], answer.read().decode()
 
 
-def test_requests_are_answered_as_http_wants_it():
-    async def main():
-        async with OneNode() as node:
+async def test_requests_are_answered_as_http_wants_it():
+    async with OneNode() as node:
 
-            async def ask(method, path):
-                return await asyncio.to_thread(request, node.address.port, method, path, {"X-Other": "1"})
+        async def ask(method, path):
+            return await asyncio.to_thread(request, node.address.port, method, path, {"X-Other": "1"})
 
-            assert await ask("GET", "/health") == (200, "text/plain; charset=utf-8", "healthy\n")
-            kind = "application/openmetrics-text; version=1.0.0; charset=utf-8"
-            assert await ask("GET", "/metrics?x=1") == (200, kind, "# EOF\n")
-            assert await ask("HEAD", "/metrics") == (200, kind, "")
-            assert (await ask("GET", "/"))[0] == 404
-            assert (await ask("POST", "/metrics"))[0] == 405
-            node.leader = False
-            assert await ask("GET", "/health") == (503, "text/plain; charset=utf-8", "no leader known\n")
-            assert node.refused == ["not_found", "bad_method"]
-            await eventually(lambda: node.gateway.connections == 0)
-
-    run(main())
+        assert await ask("GET", "/health") == (200, "text/plain; charset=utf-8", "healthy\n")
+        kind = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+        assert await ask("GET", "/metrics?x=1") == (200, kind, "# EOF\n")
+        assert await ask("HEAD", "/metrics") == (200, kind, "")
+        assert (await ask("GET", "/"))[0] == 404
+        assert (await ask("POST", "/metrics"))[0] == 405
+        node.leader = False
+        assert await ask("GET", "/health") == (503, "text/plain; charset=utf-8", "no leader known\n")
+        assert node.refused == ["not_found", "bad_method"]
+        await eventually(lambda: node.gateway.connections == 0)
 
 
 @pytest.mark.parametrize(
@@ -67,18 +64,15 @@ def test_requests_are_answered_as_http_wants_it():
         ((b"GET /health HTTP/1.1\r\nHost",), 408),
     ],
 )
-def test_each_connection_gets_one_answer(pieces, status):
-    async def main():
-        async with OneNode() as node:
-            answer = await say(node, *pieces)
-            assert answer.startswith(f"HTTP/1.1 {status} ")
-            assert answer.count("Content-Length") == 1
-            await eventually(lambda: node.gateway.connections == 0)
-
-    run(main())
+async def test_each_connection_gets_one_answer(pieces, status):
+    async with OneNode() as node:
+        answer = await say(node, *pieces)
+        assert answer.startswith(f"HTTP/1.1 {status} ")
+        assert answer.count("Content-Length") == 1
+        await eventually(lambda: node.gateway.connections == 0)
 
 
-def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path):
+async def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path):
     """It checks the certificate as every program does: by the authority, and a host name."""
     authority = open_authority(tmp_path, "test")
     context = ssl.create_default_context(cafile=str(authority.monitoring / "ca.pem"))
@@ -91,13 +85,10 @@ def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path):
         writer.close()
         return answer.decode()
 
-    async def main():
-        async with OneNode(tls=authority.node(0), token_file=str(authority.token)) as node:
-            for shown, status in ((token, 200), (read_token(str(authority.token)), 200), ("x" * 64, 401), ("é", 401)):
-                answer = await say(node, f"GET /health HTTP/1.1\r\nAuthorization: Bearer {shown}\r\n\r\n")
-                assert answer.startswith(f"HTTP/1.1 {status} "), answer
-            assert (await say(node, "GET /metrics HTTP/1.1\r\n\r\n")).startswith("HTTP/1.1 401 ")
-            assert "wrong_token" in await say(node, f'{{"op":"status","token":"{token}"}}\n')
-            assert node.refused == ["wrong_token", "wrong_token", "no_token", "wrong_token"]
-
-    run(main())
+    async with OneNode(tls=authority.node(0), token_file=str(authority.token)) as node:
+        for shown, status in ((token, 200), (read_token(str(authority.token)), 200), ("x" * 64, 401), ("é", 401)):
+            answer = await say(node, f"GET /health HTTP/1.1\r\nAuthorization: Bearer {shown}\r\n\r\n")
+            assert answer.startswith(f"HTTP/1.1 {status} "), answer
+        assert (await say(node, "GET /metrics HTTP/1.1\r\n\r\n")).startswith("HTTP/1.1 401 ")
+        assert "wrong_token" in await say(node, f'{{"op":"status","token":"{token}"}}\n')
+        assert node.refused == ["wrong_token", "wrong_token", "no_token", "wrong_token"]

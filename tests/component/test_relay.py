@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
@@ -12,26 +12,28 @@ from node_runtime.clock import steady_ticks
 from node_runtime.net.faults import FaultRequest
 from node_runtime.net.relay import Relay
 from node_runtime.protocol.config import Address
-from tests.waiting import LIMIT
+from tests.component.peer_bench import free_addresses
+from tests.waiting import eventually
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 class Link:
     """Node 0 calls node 1, which sends back what it hears."""
 
     def __init__(self) -> None:
-        self.peers = {node: Address("127.0.0.1", free_port()) for node in (0, 1)}
-        self.begin = Address("127.0.0.1", free_port())
+        self.peers = free_addresses(3)
+        self.begin = self.peers.pop(2)
         self.relay = Relay(self.peers, {(0, 1): self.begin})
         self.heard = bytearray()
         self.ends = 0
+
+    async def __aenter__(self):
+        self.relay.start()
+        return self
+
+    async def __aexit__(self, *_):
+        await self.relay.close()
 
     @contextlib.asynccontextmanager
     async def node(self) -> AsyncIterator[None]:
@@ -71,34 +73,16 @@ class Link:
         self.relay.disturb()
 
 
-def run(scenario: Callable[[Link], Awaitable[None]]) -> None:
-    async def all_of_it() -> None:
-        link = Link()
-        link.relay.start()
-        async with asyncio.timeout(LIMIT):
-            await scenario(link)
-        await link.relay.close()
-
-    asyncio.run(all_of_it())
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    while not condition():
-        await asyncio.sleep(0.005)
-
-
-def test_a_link_refuses_connections_while_its_node_is_down():
-    async def scenario(link):
+async def test_a_link_refuses_connections_while_its_node_is_down():
+    async with Link() as link:
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(link.begin.host, link.begin.port)
         async with link.node():
             _, writer = await link.call()
             writer.close()
-        await until(lambda: refuses(link.begin))
+        await eventually(lambda: refuses(link.begin))
         async with link.node():
             (await link.call())[1].close()
-
-    run(scenario)
 
 
 def refuses(address: Address) -> bool:
@@ -106,8 +90,8 @@ def refuses(address: Address) -> bool:
         return probe.connect_ex((address.host, address.port)) != 0
 
 
-def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
-    async def scenario(link):
+async def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
+    async with Link() as link:
         async with link.node():
             reader, writer = await link.call()
             data = bytes(range(256)) * 20_000
@@ -116,57 +100,49 @@ def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
             assert await reader.read() == data
             assert link.ends == 1
             writer.close()
-            await until(lambda: not link.relay.streams)
+            await eventually(lambda: not link.relay.streams)
         assert link.relay.traffic[0, 1][1] == link.relay.traffic[1, 0][1] == len(data)
 
-    run(scenario)
+
+async def test_a_cut_holds_everything_back_until_it_is_healed():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        writer.write(b"before\n")
+        assert await reader.readline() == b"before\n"
+        link.fault("cut", 0, 1)
+        writer.write(b"during\n")
+        _, late = await link.call()  # opens, as far as the caller can tell
+        late.write(b"late\n")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(reader.readline(), 0.2)
+        assert link.heard == b"before\n"
+        link.heal()
+        assert await reader.readline() == b"during\n"
+        await eventually(lambda: b"late\n" in link.heard)
+        writer.close()
+        late.close()
 
 
-def test_a_cut_holds_everything_back_until_it_is_healed():
-    async def scenario(link):
-        async with link.node():
-            reader, writer = await link.call()
-            writer.write(b"before\n")
-            assert await reader.readline() == b"before\n"
-            link.fault("cut", 0, 1)
-            writer.write(b"during\n")
-            _, late = await link.call()  # opens, as far as the caller can tell
-            late.write(b"late\n")
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(reader.readline(), 0.2)
-            assert link.heard == b"before\n"
-            link.heal()
-            assert await reader.readline() == b"during\n"
-            await until(lambda: b"late\n" in link.heard)
-            writer.close()
-            late.close()
-
-    run(scenario)
-
-
-def test_a_cut_of_one_way_leaves_the_other():
-    async def scenario(link):
-        async with link.node():
-            reader, writer = await link.call()
-            writer.write(b"1\n")
-            assert await reader.readline() == b"1\n"
-            link.fault("cut", 1, 0)
-            writer.write(b"2\n")
-            await until(lambda: link.heard == b"1\n2\n")
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(reader.readline(), 0.2)
-            link.heal()
-            assert await reader.readline() == b"2\n"
-            writer.close()
-
-    run(scenario)
+async def test_a_cut_of_one_way_leaves_the_other():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        writer.write(b"1\n")
+        assert await reader.readline() == b"1\n"
+        link.fault("cut", 1, 0)
+        writer.write(b"2\n")
+        await eventually(lambda: link.heard == b"1\n2\n")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(reader.readline(), 0.2)
+        link.heal()
+        assert await reader.readline() == b"2\n"
+        writer.close()
 
 
 @pytest.mark.parametrize(("kind", "amount"), [("drop", 50), ("dup", 50), ("reorder", 50)])
-def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
+async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
     sent = [b"message %d\n" % number for number in range(200)]
 
-    async def scenario(link):
+    async with Link() as link:
         async with link.node():
             _, writer = await link.call()
             link.fault(kind, 0, 1, amount=amount)
@@ -175,7 +151,7 @@ def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
                 await writer.drain()
                 writer.write(line[4:])
             writer.write_eof()
-            await until(lambda: link.ends == 1)
+            await eventually(lambda: link.ends == 1)
             writer.close()
         lines = bytes(link.heard).splitlines(keepends=True)
         assert set(lines) <= set(sent)
@@ -184,125 +160,103 @@ def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         assert sorted(set(lines)) == sorted(sent) or kind == "drop"
         assert link.relay.traffic[0, 1][0] == len(sent)
 
-    run(scenario)
 
-
-def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
-    async def scenario(link):
-        async with link.node():
-            _, writer = await link.call()
-            link.fault("rate", 0, 1, amount=8)
-            data = bytes(range(256)) * 2000
-            started = steady_ticks()
-            writer.write(data)
-            writer.write_eof()
-            await until(lambda: link.ends == 1)
-            assert link.heard == data
-            assert steady_ticks() - started >= 500_000, "512 KB at 1 MB/s"
-            writer.close()
-
-    run(scenario)
+async def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
+    async with Link() as link, link.node():
+        _, writer = await link.call()
+        link.fault("rate", 0, 1, amount=8)
+        data = bytes(range(256)) * 2000
+        started = steady_ticks()
+        writer.write(data)
+        writer.write_eof()
+        await eventually(lambda: link.ends == 1)
+        assert link.heard == data
+        assert steady_ticks() - started >= 500_000, "512 KB at 1 MB/s"
+        writer.close()
 
 
 async def forth(link):
     """A connection, and its stream from node 0 to node 1."""
     _, writer = await link.call()
-    await until(lambda: link.relay.streams)
+    await eventually(lambda: link.relay.streams)
     return writer, next(stream for stream in link.relay.streams if stream._way == (0, 1))
 
 
 @pytest.mark.parametrize(("waiting", "reads"), [(500_000, True), (700_000, False)])
-def test_a_narrow_link_with_a_delay_reads_on_before_it_runs_dry(waiting, reads):
+async def test_a_narrow_link_with_a_delay_reads_on_before_it_runs_dry(waiting, reads):
     """It carries 500 KB before what it reads now is due."""
 
-    async def scenario(link):
-        async with link.node():
-            writer, stream = await forth(link)
-            link.fault("rate", 0, 1, amount=8)
-            link.fault("delay", 0, 1, amount=500)
-            stream._gate.write(bytes(waiting))
-            assert stream._source.is_reading() == reads
-            writer.close()
-
-    run(scenario)
+    async with Link() as link, link.node():
+        writer, stream = await forth(link)
+        link.fault("rate", 0, 1, amount=8)
+        link.fault("delay", 0, 1, amount=500)
+        stream._gate.write(bytes(waiting))
+        assert stream._source.is_reading() == reads
+        writer.close()
 
 
-def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_reads_nothing():
-    async def scenario(link):
-        async with link.node():
-            writer, stream = await forth(link)
-            link.fault("rate", 0, 1, amount=8)
-            stream.choke(True)
-            stream.push(b"y")
-            await until(lambda: link.heard == b"y")
-            assert not stream._source.is_reading()
-            writer.close()
-
-    run(scenario)
+async def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_reads_nothing():
+    async with Link() as link, link.node():
+        writer, stream = await forth(link)
+        link.fault("rate", 0, 1, amount=8)
+        stream.choke(True)
+        stream.push(b"y")
+        await eventually(lambda: link.heard == b"y")
+        assert not stream._source.is_reading()
+        writer.close()
 
 
-def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
-    async def scenario(link):
-        async with link.node():
-            reader, writer = await link.call()
-            link.fault("delay", 0, 1, amount=30)
-            link.fault("drop", 0, 1, amount=100)
-            data = [bytes([0, number]) for number in range(100)]
-            started = steady_ticks()
-            for piece in data:
-                writer.write(piece)
-                await asyncio.sleep(0)
-            assert await reader.readexactly(200) == b"".join(data)
-            assert steady_ticks() - started >= 30_000
-            writer.close()
-
-    run(scenario)
+async def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        link.fault("delay", 0, 1, amount=30)
+        link.fault("drop", 0, 1, amount=100)
+        data = [bytes([0, number]) for number in range(100)]
+        started = steady_ticks()
+        for piece in data:
+            writer.write(piece)
+            await asyncio.sleep(0)
+        assert await reader.readexactly(200) == b"".join(data)
+        assert steady_ticks() - started >= 30_000
+        writer.close()
 
 
-def test_the_death_of_a_node_ends_its_connections():
-    async def scenario(link):
-        async with link.node():
-            _, writer = await link.call()
-            writer.write(b"last words\n")
-            await writer.drain()
-            await until(lambda: link.heard == b"last words\n")
-            writer.transport.abort()
-            await until(lambda: not link.relay.streams)
-            assert link.ends == 1
-
-    run(scenario)
+async def test_the_death_of_a_node_ends_its_connections():
+    async with Link() as link, link.node():
+        _, writer = await link.call()
+        writer.write(b"last words\n")
+        await writer.drain()
+        await eventually(lambda: link.heard == b"last words\n")
+        writer.transport.abort()
+        await eventually(lambda: not link.relay.streams)
+        assert link.ends == 1
 
 
-def test_a_caller_that_speaks_and_ends_at_once_is_heard():
-    async def scenario(link):
-        async with link.node():
-            (await link.call())[1].close()
-            for number in range(50):
-                with socket.create_connection((link.begin.host, link.begin.port)) as caller:
-                    caller.sendall(b"%d\n" % number)
-            await until(lambda: sorted(link.heard.split()) == sorted(b"%d" % number for number in range(50)))
-
-    run(scenario)
+async def test_a_caller_that_speaks_and_ends_at_once_is_heard():
+    async with Link() as link, link.node():
+        (await link.call())[1].close()
+        for number in range(50):
+            with socket.create_connection((link.begin.host, link.begin.port)) as caller:
+                caller.sendall(b"%d\n" % number)
+        await eventually(lambda: sorted(link.heard.split()) == sorted(b"%d" % number for number in range(50)))
 
 
-def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_links():
-    async def scenario(link):
+async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_links():
+    async with Link() as link:
         errors: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         async with link.node():
             _, writer = await link.call()
             writer.write(b"1\n")
-            await until(lambda: link.heard == b"1\n")
+            await eventually(lambda: link.heard == b"1\n")
             link.fault("cut", 1, 0)  # so the link does not see that the node hangs up
             link.fault("delay", 0, 1, amount=50)
             link.relay.disturb()
             link.hang_up()
             writer.write(b"2\n")
             writer.write_eof()
-            await until(lambda: bool(errors) or len(link.relay.streams) < 2)
+            await eventually(lambda: bool(errors) or len(link.relay.streams) < 2)
             assert errors == [], "any of these ends the process"
             link.heal()
-            await until(lambda: not link.relay.streams)
+            await eventually(lambda: not link.relay.streams)
             writer.close()
-
-    run(scenario)

@@ -16,9 +16,8 @@ from node_runtime.net.control import connect
 from node_runtime.protocol.budget import share
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
-from tests.component.peer_bench import LOOPS
 from tests.e2e.load.nodes import ROOT, Nodes
-from tests.waiting import LIMIT, until
+from tests.waiting import LIMIT, LOOPS, until
 
 KERNELS = Path(__file__).with_name("kernels")
 LONG = "x" * 12_000  # a few such messages fill a segment
