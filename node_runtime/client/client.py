@@ -271,7 +271,7 @@ class Client:
             self._link = None
             link.transport.abort()
 
-    def linked(self, link: Link, last_seq: int) -> None:
+    def linked(self, link: Link, last_seq: int = 0) -> None:
         """The node answered `hello` with the last number that it has: send what is not acknowledged, oldest first."""
         if link is not self._link:
             return

@@ -67,7 +67,7 @@ class SessionWriter(Client):
             self._history.close()
         return unknown
 
-    def linked(self, link: Link, last_seq: int) -> None:
+    def linked(self, link: Link, last_seq: int = 0) -> None:
         """A log that lacks acknowledged messages is another one (`up --fresh`, a backup): go on where it ends."""
         missing = self.last_seq - self.pending - last_seq
         if missing > 0 and not self.is_broken:

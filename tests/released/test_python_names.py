@@ -1,0 +1,58 @@
+"""Programs that were written for a released version find every name that it offered, and can call it as they did."""
+
+import importlib
+import inspect
+import json
+
+import pytest
+
+from tests.released.offered import members
+from tests.released.replay import HERE
+from votesync_cli import Cluster
+
+LISTS = sorted(HERE.glob("*/python-names.json"))  # 1274c96 has none: it offered nothing to programs in Python
+
+
+@pytest.fixture(params=LISTS, ids=lambda path: path.parent.name)
+def names(request):
+    return json.loads(request.param.read_text(encoding="utf-8"))
+
+
+def calls(parameters):
+    """The ways to call what had these parameters: with all by place or all by name, and with the required ones only."""
+    names = [word for word in parameters if not word.startswith("*")]
+    by_place = next((place for place, word in enumerate(parameters) if word.startswith("*")), len(names))
+    more = {"anything": None} if any(word.startswith("**") for word in parameters) else {}
+    if any(word.startswith("*") and word[1:2].isalpha() for word in parameters):
+        yield [*names[:by_place], "one", "more"], {}
+    for given in names, [word for word in names if not word.endswith("=")]:
+        words = [word.removesuffix("=") for word in given]
+        places = len({*given} & {*names[:by_place]})
+        yield [], dict.fromkeys(words) | more
+        yield words[:places], dict.fromkeys(words[places:])
+
+
+def problem(name, parameters):
+    """Why a program cannot use this any more; empty if it can."""
+    module, _, path = name.partition(":")
+    attribute, _, member = path.partition(".")
+    try:
+        value = getattr(importlib.import_module(module), attribute)
+        if member and member not in members(value):
+            return "it is gone"
+        for arguments, keywords in calls(parameters) if parameters else ():
+            bound = inspect.signature(getattr(value, member) if member else value).bind(*arguments, **keywords)
+            if any(isinstance(word, str) and word != place for place, word in bound.arguments.items()):
+                return "its parameters have another order"
+    except (ImportError, AttributeError, TypeError) as error:
+        return str(error)
+    return ""
+
+
+def test_every_name_is_there_with_its_parameters(names):
+    broken = [f"{name}: {why}" for name in names if name != "options" and (why := problem(name, names[name]))]
+    assert not broken, "programs for this release could use these:\n" + "\n".join(broken)
+
+
+def test_a_cluster_takes_every_option(names):
+    Cluster(**dict.fromkeys(word.removesuffix("=") for word in names["options"]))
