@@ -1,7 +1,8 @@
 """The client container: `python -m node_runtime client` sends a batch of messages.
 
 A batch that was broken off (the process was killed, the time was over) goes on where it stopped when the client is
-started again, by its own history; after one that is complete comes a new one.
+started again, by its own history; after one that is complete comes a new one. A client that is started with another number of
+messages sends a new batch of that size, after those of the old one that were under way.
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.credentials import PLAIN, Credentials
 from node_runtime.client.histogram import Histogram
-from node_runtime.client.history import History, Progress, now_mono, read_progress
+from node_runtime.client.history import History, Progress, now_mono, read_events, read_progress
 from node_runtime.client.link import ask_last_seq
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
 from node_runtime.protocol.config import LoadConfig
@@ -118,13 +119,23 @@ def _plan(progress: Progress, decided: int, config: LoadConfig) -> Progress:
 
     If they know messages that the history does not, it is an older copy (a backup, `git stash pop`): go on behind them.
     """
-    if not progress.complete and decided <= progress.invoked:
-        return progress
+    goes_on = not progress.complete and _is_asked_for(config, progress.last)
     start = max(decided, progress.invoked)
     last = MAX_SEQ if config.messages is None else start + config.messages
-    if not progress.complete and start < progress.last:
+    if not progress.complete and decided <= progress.invoked:
+        return progress if goes_on else replace(progress, first=start + 1, last=last)
+    if goes_on and start < progress.last:
         last = progress.last
     return Progress(first=start + 1, last=last, acked=start, invoked=start, complete=False)
+
+
+def _is_asked_for(config: LoadConfig, last: int) -> bool:
+    """Whether the batch that ends at `last` began with as many messages as now. It may have gone on from a later number."""
+    if config.messages is None:
+        return False
+    asked = {"event": "begin", "session": config.session, "from": last - config.messages + 1, "to": last}
+    with config.history.open("rb") as lines:
+        return any(asked.items() <= event.items() for event in read_events(line for line in lines if b'"begin"' in line))
 
 
 async def _send(

@@ -249,6 +249,37 @@ async def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path):
         assert {m.seq: m.time for m in node.file} == sent
 
 
+@pytest.mark.parametrize(("messages", "total"), [(30, 34), (2, 6), (0, 4), (20, 20)])
+async def test_another_number_of_messages_ends_an_interrupted_batch_and_loses_none_of_it(tmp_path, messages, total):
+    async with OneNode(node=2) as node:
+        await interrupt(node, load_config(node, tmp_path, messages=20, in_flight=4))
+        config = load_config(node, tmp_path, messages=messages)
+        assert await run_batch(config, asyncio.Event(), lambda _: None)
+        assert texts(node) == [str(number) for number in range(1, total + 1)]
+        assert [e["seq"] for e in events_of(config) if e["event"] == "ok"] == list(range(1, total + 1))
+
+
+async def test_a_batch_keeps_its_end_though_its_history_was_shortened(tmp_path):
+    async with OneNode(node=2) as node:
+        config = load_config(node, tmp_path, messages=20, in_flight=4)
+        await interrupt(node, config)
+        config.history.write_text(config.history.read_text().partition("\n")[0] + "\n")  # a power cut
+        await interrupt(node, config)
+        assert await run_batch(config, asyncio.Event(), lambda _: None)
+        assert len(texts(node)) == 20
+
+
+async def interrupt(node, config):
+    """Stop a client whose window is full; the node decides those messages afterwards."""
+    node.is_deciding, stop = False, asyncio.Event()
+    batch = asyncio.ensure_future(run_batch(config, stop, lambda _: None))
+    await eventually(lambda: len(node.queue) == config.in_flight)
+    stop.set()
+    assert not await batch
+    node.is_deciding = True
+    node.decide()
+
+
 async def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_nodes_know(tmp_path):
     async with OneNode(node=2) as node:
         config = load_config(node, tmp_path, messages=6)
