@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Literal, get_args
 
@@ -61,22 +62,24 @@ def template_file(name: str = "compose.yml.j2") -> Path:
     raise EnvironmentFault(f"The template {name} is missing from this installation.", "Install votesync again.")
 
 
-def render(spec: ClusterSpec) -> str:
-    """The text of the compose file for this cluster."""
+@cache
+def _renderer() -> Callable[..., str]:
+    """The template, compiled once: that takes longer than to fill it in, and programs start one `Cluster` after another."""
     import jinja2  # here, since only `generate` and `up` need it, and `--help` must be quick
 
+    environment = jinja2.Environment(
+        undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True
+    )
+    return environment.from_string(template_file().read_text(encoding="utf-8")).render
+
+
+def render(spec: ClusterSpec) -> str:
+    """The text of the compose file for this cluster."""
     foreign = spec.is_foreign
     environments = [(spec.foreign_environment if foreign else spec.node_environment)(node) for node in range(spec.nodes)]
     own = ["ID", "PORT", "CLUSTER_PORT", *(["PEERS"] if foreign else []), *(["SHARED_DIR"] if spec.copies else [])]
     clients = range(spec.client_count)
-    template = jinja2.Template(
-        template_file().read_text(encoding="utf-8"),
-        undefined=jinja2.StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-        keep_trailing_newline=True,
-    )
-    body: str = template.render(
+    body = _renderer()(
         spec=spec,
         settings={name: _escaped(value) for name, value in spec.settings().items()},
         node_command=[_escaped(word) for word in spec.node_command],

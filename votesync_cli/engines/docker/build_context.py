@@ -86,9 +86,10 @@ def write_context(directory: Path) -> None:
     """
     files = context_files()
     with using(directory):
+        for parent in {(directory / path).parent for path in files}:
+            make_directory(parent)
         for path, data in files.items():
             file = directory / path
-            make_directory(file.parent)
             if not file.is_file() or file.read_bytes() != data:
                 file.write_bytes(data)
                 give(file)

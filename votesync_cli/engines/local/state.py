@@ -10,7 +10,7 @@ import contextlib
 import errno
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,7 @@ _FORMAT = 1
 Ports = dict[str, dict[int, int]]  # service -> port in the compose file -> port on 127.0.0.1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Record:
     """One service as it was started. `spawn` is the nonce of its mark; `own` and `supervisor` are pids.
 
@@ -46,7 +46,7 @@ class Record:
     directory: str = ""
 
 
-@dataclass(slots=True)
+@dataclass
 class LocalState:
     """All of it. `directory` is where it was written: a copy of a project elsewhere does not own its processes."""
 
@@ -90,7 +90,9 @@ def save_state(directory: Path, state: LocalState) -> None:
     Raises: EnvironmentFault.
     """
     file, draft = directory / "state.json", directory / "state.json.new"
-    data = json.dumps({"format": _FORMAT, **asdict(state)}, indent=1).encode()
+    data = json.dumps(
+        {"format": _FORMAT, **vars(state)}, default=vars
+    ).encode()  # often written: `indent` and `asdict` are slow
     with using(directory):
         try:
             draft.write_bytes(data)
