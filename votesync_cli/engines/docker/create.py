@@ -15,7 +15,7 @@ from votesync_cli.engines.docker import labels
 from votesync_cli.project.services import ComposeProject, Healthcheck, Service, own_role
 
 UNLABELLED = "label=disable"
-_SECOND = 1_000_000_000  # nanoseconds
+SECOND = 1_000_000_000  # nanoseconds
 _KILLED = 137  # the exit code of SIGKILL
 
 
@@ -85,9 +85,9 @@ def _security(service: Service, *, selinux: bool) -> list[str]:
 def _health(check: Healthcheck) -> dict[str, Any]:
     return {
         "Test": ["CMD", *check.test],
-        "Interval": round(check.interval * _SECOND),
-        "Timeout": round(check.timeout * _SECOND),
-        "StartPeriod": round(check.start_period * _SECOND),
+        "Interval": round(check.interval * SECOND),
+        "Timeout": round(check.timeout * SECOND),
+        "StartPeriod": round(check.start_period * SECOND),
         "Retries": check.retries,
     }
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -48,7 +47,7 @@ class DockerEngine(Engine):
         self.rootless = rootless
         self._own_kernel = own_kernel
         self._direct = False  # whether a node has answered without a command in its container
-        self._compose_hashes: dict[str, Sequence[Mapping[str, str]]] = {}
+        self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
 
     @classmethod
     def connect(cls, timeout: float = 5.0) -> DockerEngine:
@@ -57,10 +56,9 @@ class DockerEngine(Engine):
         Raises: EnvironmentFault that says why that is not possible.
         """
         api, info = open_api(timeout)
-        secured = {"rootless": says(info, "rootless"), "selinux": says(info, "selinux")}
         desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
         own_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
-        return cls(api, own_kernel=own_kernel, **secured)
+        return cls(api, rootless=says(info, "rootless"), own_kernel=own_kernel, selinux=says(info, "selinux"))
 
     def close(self) -> None:
         self._api.close()
@@ -100,7 +98,7 @@ class DockerEngine(Engine):
             project, service, image_id=image["Id"], compose_hash=compose_hash, rootless=self.rootless, selinux=self._selinux
         )
         name = labels.container_name(project, service)
-        if any(labelled_service(item) == service.name for item in self._summaries(project)):
+        if self._summaries(project, [service.name]):
             raise already_exists(service.name)
         _to_its_end(lambda: self._create_and_start(request, name, service.name))
 
@@ -125,9 +123,8 @@ class DockerEngine(Engine):
         self._act("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        for summary in self._summaries(project):
-            if labelled_service(summary) == name:
-                self._remove(str(summary["Id"]), name)
+        for summary in self._summaries(project, [name]):
+            self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, and the network unless somebody else uses it."""
@@ -159,8 +156,7 @@ class DockerEngine(Engine):
         def find() -> Mapping[Source, bool]:
             return {
                 Source(labelled_service(item), str(item["Id"])): item.get("State") in {"running", "paused", "restarting"}
-                for item in self._summaries(project)
-                if labelled_service(item) in names
+                for item in self._summaries(project, names)
             }
 
         logs = ContainerLogs(self._api, find)
@@ -206,8 +202,7 @@ class DockerEngine(Engine):
     def _hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
         """compose's hashes of a service, asked once for each state of the file: compose v1 takes a second."""
         image = find_image(self._api, project.image) if project.services else None
-        state = [project.name, str(project.file), (image or {}).get("Id"), *(item.config_hash for item in project.services)]
-        key = json.dumps(state)
+        key = project.name, project.file, (image or {}).get("Id"), *(item.config_hash for item in project.services)
         if key not in self._compose_hashes:
             self._compose_hashes[key] = compose_hashes(project)
         return [hashes[name] for hashes in self._compose_hashes[key] if name in hashes]
@@ -215,15 +210,16 @@ class DockerEngine(Engine):
     def _all(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """Every container with the project's label, ours or not."""
         with translated("list the containers"):
-            return list(self._api.containers(all=True, filters=labels.of_project(project)))
+            return list(self._api.containers(all=True, filters=labels.compose_filter(project)))
 
-    def _summaries(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
-        """The containers of the project's services, ours only."""
-        return [item for item in self._all(project) if labels.is_ours(project, item) and not labels.is_oneoff(item)]
+    def _summaries(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
+        """The containers of these services, or of all; ours only."""
+        named = [item for item in self._all(project) if names is None or labelled_service(item) in names]
+        return [item for item in named if labels.is_ours(project, item) and not labels.is_oneoff(item)]
 
     def _summary(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
         """A service's container, as listed by the engine; a running one if there are several."""
-        containers = [item for item in self._summaries(project) if labelled_service(item) == name]
+        containers = self._summaries(project, [name])
         if not containers:
             raise no_such_service(project, name)
         return max(containers, key=lambda item: (item.get("State") in {"running", "paused"}, item.get("Created", 0)))
@@ -256,4 +252,4 @@ class DockerEngine(Engine):
 
     def _networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         with translated("list the networks"):
-            return list(self._api.networks(filters=labels.of_project(project, f"{labels.NETWORK}=default")))
+            return list(self._api.networks(filters=labels.compose_filter(project, f"{labels.NETWORK}=default")))

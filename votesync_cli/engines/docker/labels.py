@@ -57,10 +57,13 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
         DEPENDS_ON: ",".join(f"{name}:{how}:false" for name, how in service.depends_on.items()),
         IMAGE: image_id,
         VERSION: _COMPOSE,
-        ROLE: service.role,
-        ID: str(service.id),
-        HASH: service.config_hash,
+        **own_labels(service),
     }
+
+
+def own_labels(service: Service) -> dict[str, str]:
+    """What votesync says of a service, on one host or in a swarm."""
+    return {ROLE: service.role, ID: str(service.id), HASH: service.config_hash}
 
 
 def network_labels(project: ComposeProject) -> dict[str, str]:
@@ -68,7 +71,7 @@ def network_labels(project: ComposeProject) -> dict[str, str]:
     return {PROJECT: project.name, NETWORK: "default", VERSION: _COMPOSE}
 
 
-def of_project(project: ComposeProject, *more: str) -> dict[str, list[str]]:
+def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:
     """The filter for `GET /containers/json` and its like."""
     return {"label": [f"{PROJECT}={project.name}", *more]}
 

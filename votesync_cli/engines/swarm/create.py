@@ -13,13 +13,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from votesync_cli.engines.docker.build_context import node_sources
+from votesync_cli.engines.docker.create import SECOND
+from votesync_cli.engines.docker.labels import own_labels
 from votesync_cli.engines.swarm import labels
 from votesync_cli.project.services import ComposeProject, Service
 
 STATE_DIR = "/var/lib/votesync"
 CODE = "/opt/votesync/node_runtime.zip"
 SECRETS_DIR = "/run/secrets/votesync"
-_SECOND = 1_000_000_000  # nanoseconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +87,7 @@ def service_request(
     task = {
         "ContainerSpec": _container(project, service, place, files, run) | {"Image": image},
         "Resources": {"Limits": {name: value for name, value in limits.items() if value is not None}},
-        "RestartPolicy": {"Condition": "any", "Delay": _SECOND},
+        "RestartPolicy": {"Condition": "any", "Delay": SECOND},
         "Placement": {"Constraints": [f"node.labels.{labels.place_label(project, service.name)}=={place.label}"]},
         "Networks": [{"Target": place.network, "Aliases": [service.name]}],
     }
@@ -115,7 +116,7 @@ def _container(
             {"Type": "volume", "Source": labels.volume_name(project, service.name, place.label), "Target": STATE_DIR},
             {"Type": "tmpfs", "Target": "/tmp"},
         ],
-        "StopGracePeriod": math.ceil(service.stop_grace_period) * _SECOND,
+        "StopGracePeriod": math.ceil(service.stop_grace_period) * SECOND,
         "Healthcheck": {"Test": ["NONE"]},
         "DNSConfig": {"Options": ["ndots:1"]},  # else the name of a service that is down takes 10 s to be refused
         "Configs": [file.reference() for file in files if not file.is_secret],
@@ -136,9 +137,7 @@ def _labels(project: ComposeProject, service: Service, place: Placement) -> dict
     return {
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
-        labels.ROLE: service.role,
-        labels.ID: str(service.id),
-        labels.HASH: service.config_hash,
+        **own_labels(service),
         labels.PORT: str(place.port),
         labels.AUTHORITY: place.authority,
         labels.CLIENTS: next((str(port.published) for port in service.ports), ""),

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from votesync_cli.engines.docker.labels import HASH, ID, ROLE
 from votesync_cli.engines.swarm import labels
 from votesync_cli.engines.swarm.labels import Host
 
@@ -40,9 +41,9 @@ class Deployed:
         identity = str(((tasks[0]["Status"] if tasks else {}).get("ContainerStatus") or {}).get("ContainerID") or "")
         return cls(
             service=str(own_labels[labels.SERVICE]),
-            role=str(own_labels[labels.ROLE]),
-            id=int(own_labels[labels.ID]),
-            config_hash=str(own_labels[labels.HASH]),
+            role=str(own_labels[ROLE]),
+            id=int(own_labels[ID]),
+            config_hash=str(own_labels[HASH]),
             host=host.name if host is not None else "",
             address=host.address if host is not None else "",
             port=int(own_labels[labels.PORT]),

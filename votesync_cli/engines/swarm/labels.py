@@ -14,9 +14,6 @@ from votesync_cli.project.services import ComposeProject
 
 PROJECT = "io.votesync.project"
 SERVICE = "io.votesync.service"
-ROLE = "io.votesync.role"
-ID = "io.votesync.id"
-HASH = "io.votesync.config-hash"
 PORT = "io.votesync.port"
 CLIENTS = "io.votesync.client-port"  # that its host publishes
 AUTHORITY = "io.votesync.authority"  # whose certificates its supervisor accepts
@@ -61,7 +58,7 @@ class Host:
         )
 
 
-def of_project(project: ComposeProject) -> dict[str, list[str]]:
+def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
     """The filter for all that the project has in the swarm."""
     return {"label": [f"{PROJECT}={project.name}"]}
 

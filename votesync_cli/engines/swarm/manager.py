@@ -16,6 +16,8 @@ from docker.api.client import APIClient
 from docker.errors import APIError
 
 from votesync_cli.engines.docker.connection import open_api
+from votesync_cli.engines.docker.create import SECOND
+from votesync_cli.engines.docker.labels import network_name
 from votesync_cli.engines.docker.sdk_errors import translated
 from votesync_cli.engines.polling import ticks
 from votesync_cli.engines.swarm import labels
@@ -29,7 +31,6 @@ from votesync_cli.project.services import ComposeProject
 
 _HEARTBEAT = 120  # seconds between two reports of a host that suit votesync; without three, the swarm replaces its containers
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"
-_SECOND = 1_000_000_000  # nanoseconds
 _POLL = 0.5  # seconds between two attempts
 ELECTION = 30.0  # seconds in which the managers elect a leader
 _LEADERLESS = (
@@ -86,9 +87,9 @@ class Manager:
         """
         if not asked:
             period = _period(self._do("inspect the swarm", self._api.inspect_swarm)["Spec"])
-            if 0 < period < _HEARTBEAT * _SECOND and not self.deployed(project):
+            if 0 < period < _HEARTBEAT * SECOND and not self.deployed(project):
                 say(
-                    f"The swarm replaces the containers of a host that is silent for {3 * period // _SECOND} s."
+                    f"The swarm replaces the containers of a host that is silent for {3 * period // SECOND} s."
                     f" {HEARTBEAT_VARIABLE}={_HEARTBEAT} gives it more time (docs/HOSTS.md)."
                 )
             return
@@ -97,7 +98,7 @@ class Manager:
 
         def change(spec: dict[str, Any]) -> None:
             swarm_labels = spec["Labels"]
-            before, now = swarm_labels.get(labels.HEARTBEAT, str(_period(spec))).split()[0], int(asked) * _SECOND
+            before, now = swarm_labels.get(labels.HEARTBEAT, str(_period(spec))).split()[0], int(asked) * SECOND
             swarm_labels |= {labels.HEARTBEAT: f"{before} {now}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": now}
 
@@ -141,7 +142,7 @@ class Manager:
 
     def deployed(self, project: ComposeProject, patience: float = ELECTION) -> list[Deployed]:
         """The project's services; `patience` in seconds, where the managers are electing a leader."""
-        services = self._list("services", labels.of_project(project), patience)
+        services = self._list("services", labels.swarm_filter(project), patience)
         if not services:
             return []
         tasks = self._list("tasks", {"service": [item["ID"] for item in services]}, patience)
@@ -172,12 +173,10 @@ class Manager:
 
     def network(self, project: ComposeProject) -> str:
         """The id of the project's overlay network, which is created if there is none."""
-        if networks := self._list("networks", labels.of_project(project)):
+        if networks := self._list("networks", labels.swarm_filter(project)):
             return str(networks[0]["Id"])
         settings = {"driver": "overlay", "attachable": True, "labels": {labels.PROJECT: project.name}, "check_duplicate": True}
-        return str(
-            self._do("create the network", lambda: self._api.create_network(f"{project.name}_default", **settings))["Id"]
-        )
+        return str(self._do("create the network", lambda: self._api.create_network(network_name(project), **settings))["Id"])
 
     def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
         """A config or a secret with this content, which is created unless it exists. Neither can ever change."""
@@ -185,16 +184,13 @@ class Manager:
         kind = "secret" if is_secret else "config"
         make = self._api.create_secret if is_secret else self._api.create_config
 
-        def stored() -> str | None:
-            return next(
-                (str(item["ID"]) for item in self._list(f"{kind}s", {"name": full}) if item["Spec"]["Name"] == full), None
-            )
+        def stored() -> list[str]:
+            return [str(item["ID"]) for item in self._list(f"{kind}s", {"name": full}) if item["Spec"]["Name"] == full]
 
-        identity = stored()
-        if identity is None:
+        if not (ids := stored()):
             self._once(f"store a {kind}", lambda: make(full, data, labels={labels.PROJECT: project.name}))
-            identity = stored()
-        return MountedFile(str(identity), full, target, is_secret)
+            ids = stored()
+        return MountedFile(next(iter(ids), ""), full, target, is_secret)
 
     def marks(self, project: ComposeProject, kind: str = labels.MARK) -> dict[str, str]:
         """The nodes that have been started with an empty journal once, and the ids of the configs that say so.
@@ -241,7 +237,7 @@ class Manager:
         self.be_as_before(project)
         removed += self._remove_networks(project)
         for kind, remove in ("config", self._api.remove_config), ("secret", self._api.remove_secret):
-            for item in self._list(f"{kind}s", labels.of_project(project)):
+            for item in self._list(f"{kind}s", labels.swarm_filter(project)):
                 self._remove(f"remove a {kind}", remove, item["ID"])
         return removed
 
@@ -249,7 +245,7 @@ class Manager:
         """Remove them for good: while containers are still ending, the swarm may forget that it was asked to."""
         removed = set[str]()
         for _ in ticks(ELECTION, _POLL):
-            if not (networks := self._list("networks", labels.of_project(project))):
+            if not (networks := self._list("networks", labels.swarm_filter(project))):
                 return sorted(removed)
             for network in networks:
                 self._remove("remove the network", self._api.remove_network, network["Id"])
