@@ -13,6 +13,7 @@ import typer
 from typer.core import TyperCommand
 
 from votesync_cli import completions
+from votesync_cli.chaos.fault_words import FAULT_KINDS
 from votesync_cli.common import Common
 from votesync_cli.engines.choice import ENGINES
 from votesync_cli.verbs import VerbGroup, Verbs
@@ -68,8 +69,7 @@ SYNONYMS = {
     "check": "verify",
     "help": "--help",
     "version": "--version",
-    **{verb: f"fault {verb}" for verb in ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "heal")},
-    **{verb: f"fault {verb}" for verb in ("fsync", "eio", "move")},
+    **{verb: f"fault {verb}" for verb in (*FAULT_KINDS, "heal")},
     **{verb: f"runs {verb}" for verb in ("show", "keep", "pack", "prune")},
 }
 

@@ -22,7 +22,7 @@ YEAR = 31_536_000
 _NODE_HELP = "A node's id or service; or leader, follower, writer, minority, majority, all."
 
 
-def duration(text: object) -> float:
+def duration_option(text: object) -> float:
     """Seconds out of `500ms`, `30s`, `5m` or a bare number of seconds."""
     length = parse_duration(str(text), bare="s", signed=True)
     if length is None or not 0.001 <= length <= 86_400:

@@ -32,7 +32,7 @@ codecs.register_error(SIGNS, _in_signs)
 codecs.register_error(JSON, _in_json)
 
 
-def settle(*, json: bool = False) -> None:
+def settle_streams(*, json: bool = False) -> None:
     """Let both streams take any text. JSON is in UTF-8, or in ASCII where the output has another encoding."""
     for name, mode in ("stdin", "r"), ("stdout", "w"), ("stderr", "w"):
         if getattr(sys, name) is None:  # closed by whoever started this, such as a service manager

@@ -22,9 +22,9 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from node_runtime import platform
-from votesync_cli import streams
 from votesync_cli.common import Common
 from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.streams import settle_streams
 
 Verb = Callable[..., Any]  # returns a `Result`, several as they come, or an exit code
 
@@ -108,7 +108,7 @@ class VerbGroup(TyperGroup):
 
     def main(self, *args: Any, **settings: Any) -> Any:
         """Run a verb. Errors are caught here and nowhere else."""
-        streams.settle()
+        settle_streams()
         try:
             return super().main(*args, **settings)
         except VotesyncError as error:
@@ -176,7 +176,7 @@ def _members(annotation: Any) -> list[inspect.Parameter]:
 
 def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:
     """Call a verb and print its results as they come. Returns the first exit code that is not 0."""
-    streams.settle(json=common.json)
+    settle_streams(json=common.json)
     try:
         outcome = function(common, **own)
         if outcome is None or isinstance(outcome, int):

@@ -14,9 +14,10 @@ from votesync_cli.chaos.judge import how_far
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.commands.chaos import refuse_half
+from votesync_cli.engines.base import NodeStatus
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.progress import redirect_progress
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 
 
 def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.0) -> PlannedFault:
@@ -111,7 +112,8 @@ def test_a_terminated_run_heals_its_faults(project, number):
 
 
 def test_nodes_that_do_not_converge_are_reported_with_their_progress():
-    text = how_far({"cluster_sync_1": {"decided": 7, "written": 99, "queue": -6}, "cluster_sync_2": None})
+    behind = NodeStatus("cluster_sync_1", 0, "running", {"decided": 7, "written": 99, "queue": -6})
+    text = how_far([behind, NodeStatus("cluster_sync_2", 1, "exited", None)])
     assert text == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
 
 

@@ -25,7 +25,7 @@ from votesync_cli.actions.sending import LineBatch, over_the_network, run_client
 from votesync_cli.commands.send import receipts, send_batches
 from votesync_cli.engines.base import Finished
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 
 
 async def stream(*lines: str) -> AsyncIterator[str]:

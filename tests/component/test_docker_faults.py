@@ -19,8 +19,7 @@ from votesync_cli.engines.docker.fitness import unfit
 from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
 from votesync_cli.engines.docker.sdk_errors import fault_from_text
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject, Service
-from votesync_cli.project.services import Build, Mount, Port
+from votesync_cli.project.services import Build, ComposeProject, Mount, Port, Service
 
 
 def service(name="cluster_sync_1", **fields):

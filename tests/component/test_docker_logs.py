@@ -14,7 +14,7 @@ from tests.waiting import LIMIT
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.logs import Bookmark, unframed, whole_lines
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.compose_file import ComposeProject, Service
+from votesync_cli.project.services import ComposeProject, Service
 
 
 def texts(frames, bookmark=None):

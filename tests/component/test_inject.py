@@ -6,7 +6,7 @@ from tests.component.memory_engine import MemoryEngine
 from tests.projects import generated
 from votesync_cli.chaos import inject
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 
 
 @pytest.fixture

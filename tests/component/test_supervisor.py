@@ -28,7 +28,7 @@ from votesync_cli.engines.swarm.link import SupervisorLink, connected
 from votesync_cli.engines.swarm.logs import mirrored_log, sync_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.authority import open_authority
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 
 TALKER = "import sys, time; print('up', flush=True); sys.stderr.write('here\\n'); time.sleep(1000)"
 STUBBORN = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True); time.sleep(1000)"

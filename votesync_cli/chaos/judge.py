@@ -7,12 +7,13 @@ import json
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from node_runtime.client.history import now_mono, read_events
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
-from votesync_cli.engines.base import Engine
+from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import each, wait_until
 from votesync_cli.engines.readiness import obstacles
@@ -75,9 +76,7 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
     Returns what did not happen within `limit` seconds; each breaks the promise that a minority may fail.
     """
     deadline = time.monotonic() + limit
-
-    def statuses() -> dict[str, dict[str, Any] | None]:
-        return {node.service: dict(node.status) if node.status else None for node in ask_nodes(engine, project, 2.0)}
+    statuses = partial(ask_nodes, engine, project, 2.0)
 
     def written() -> int:
         engine.fetch(project)
@@ -87,8 +86,8 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
     running = {
         service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
     }
-    if not wait_until(lambda: not obstacles(ask_nodes(engine, project, 2.0)), limit):
-        lacks = ", ".join(map(str, obstacles(ask_nodes(engine, project, 2.0))))
+    if not wait_until(lambda: not obstacles(statuses()), limit):
+        lacks = ", ".join(map(str, obstacles(statuses())))
         wrong.append(f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {lacks}")
     else:
         size = written()
@@ -98,7 +97,7 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
     wrong += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
 
     def agreed() -> bool:
-        answers = [status for status in statuses().values() if status is not None]
+        answers = [node.status for node in statuses() if node.status]
         if project.links is not None and not any("written" in status for status in answers):
             return len(answers) == len(project.nodes)  # such nodes do not say how far they are
         points = {(status["decided"], status["written"], status["queue"]) for status in answers}
@@ -109,14 +108,10 @@ def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: f
     return wrong
 
 
-def how_far(statuses: Mapping[str, Mapping[str, Any] | None]) -> str:
+def how_far(nodes: Sequence[NodeStatus]) -> str:
     """The progress of each node."""
-    return "; ".join(
-        f"{name}: round {status['decided']}, byte {status['written']}, queue {status['queue']}"
-        if status
-        else f"{name}: no answer"
-        for name, status in statuses.items()
-    )
+    progress = "round {decided}, byte {written}, queue {queue}"
+    return "; ".join(f"{node.service}: {progress.format_map(node.status) if node.status else 'no answer'}" for node in nodes)
 
 
 def count_activity(load: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:

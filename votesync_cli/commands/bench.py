@@ -15,7 +15,7 @@ import typer
 
 from votesync_cli.common import Common
 from votesync_cli.engines.context import is_elsewhere, open_project, running_nodes
-from votesync_cli.flags import duration
+from votesync_cli.flags import duration_option
 from votesync_cli.insight.bench import LoadPlan, bench_result, report_of
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
@@ -24,7 +24,7 @@ from votesync_cli.result import Answer
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]
 InFlightOption = Annotated[int, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per session.")]
 SizeOption = Annotated[int, typer.Option("--size", metavar="BYTES", help="Length of a message.")]
-ForOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration, help="How long to measure.")]
+ForOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration_option, help="How long to measure.")]
 HistoryOption = Annotated[
     bool, typer.Option("--history/--no-history", help="Keep a history, so that `votesync verify` can check the messages.")
 ]

@@ -27,7 +27,7 @@ from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.engines.context import compose_file, open_engine, open_project, read_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.flags import ClusterOptions, duration
+from votesync_cli.flags import ClusterOptions, duration_option
 from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
@@ -38,7 +38,9 @@ from votesync_cli.verify.check import check
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
-LengthOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration, help="How long to inject faults.")]
+LengthOption = Annotated[
+    float, typer.Option("--for", metavar="DURATION", parser=duration_option, help="How long to inject faults.")
+]
 KindsOption = Annotated[
     str | None,
     typer.Option(
@@ -54,7 +56,9 @@ NodesOption = Annotated[
 ]
 DrainOption = Annotated[
     float,
-    typer.Option("--drain", metavar="DURATION", parser=duration, help="How long the cluster may take to recover afterwards."),
+    typer.Option(
+        "--drain", metavar="DURATION", parser=duration_option, help="How long the cluster may take to recover afterwards."
+    ),
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the schedule.")]
 

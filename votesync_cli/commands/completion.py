@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import PurePath
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 import typer
 
@@ -12,11 +12,10 @@ from votesync_cli.common import Common
 from votesync_cli.errors import UsageError
 from votesync_cli.result import Said
 
-SHELLS = ("bash", "zsh", "fish")
+Shell = Literal["bash", "zsh", "fish"]
+SHELLS = get_args(Shell)
 
-ShellArgument = Annotated[
-    Literal["bash", "zsh", "fish"] | None, typer.Argument(metavar="[bash|zsh|fish]", help="Default: the one in $SHELL.")
-]
+ShellArgument = Annotated[Shell | None, typer.Argument(metavar="[bash|zsh|fish]", help="Default: the one in $SHELL.")]
 
 
 def completion(common: Common, shell: ShellArgument = None) -> Said:

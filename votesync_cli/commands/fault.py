@@ -18,7 +18,7 @@ from votesync_cli.chaos.fault_words import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
-from votesync_cli.flags import duration
+from votesync_cli.flags import duration_option
 from votesync_cli.result import Answer
 from votesync_cli.verbs import Verbs
 
@@ -48,7 +48,7 @@ class How:
     """The duration of a fault (None: until it is healed), and the seed of its random choices."""
 
     seconds: Annotated[
-        float | None, typer.Option("--for", metavar="DURATION", parser=duration, help="Heal the fault after this time.")
+        float | None, typer.Option("--for", metavar="DURATION", parser=duration_option, help="Heal the fault after this time.")
     ] = None
     seed: Annotated[
         int | None, typer.Option("--seed", metavar="N", min=0, max=2**63 - 1, help="Repeat the same random choices.")

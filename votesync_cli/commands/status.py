@@ -30,7 +30,7 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(map(_cells, nodes)), frozenset({"node", *_NUMBERS}))
     notes = [f"{node.name}: {'; '.join(problems)}." for node in nodes if (problems := list(_notes(node)))]
-    healthy = sum(1 for node in nodes if node.status is not None and node.status.get("healthy"))
+    healthy = sum(1 for node in nodes if node.get("healthy"))
     if any(node.status is not None and "role" not in node.status for node in nodes):
         notes.append("These nodes do not say more. To see their roles and progress, let them answer `status` (docs/NODES.md).")
     notes += [warning] if warning else []

@@ -135,7 +135,7 @@ def _plain(common: Common, lines: Iterable[LogLine]) -> int:
 
 def _written(nodes: Iterable[NodeStatus]) -> int:
     """The last round that is in the file, as far as these nodes know."""
-    return max((int((node.status or {}).get("written_round") or 0) for node in nodes), default=0)
+    return max((int(node.get("written_round") or 0) for node in nodes), default=0)
 
 
 def _written_by_now(engine: Engine, project: ComposeProject, last: int) -> int:

@@ -55,7 +55,7 @@ def up(
             refuse_second_engine(project, engine)
             return planned(project.name, engine.name, plan(project, engine.observe(project), engine.homes(project)))
     started = start_cluster(common, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
-    return _summary(*started, wait=wait)
+    return _summary(*started)
 
 
 def planned(project: str, engine: str, steps: Sequence[Operation]) -> Answer:
@@ -70,16 +70,14 @@ def _rows(steps: Sequence[Operation]) -> list[dict[str, str]]:
     return [{"kind": step.kind, "service": step.service, "reason": step.reason} for step in steps]
 
 
-def _summary(
-    project: ComposeProject, engine: str, done: Sequence[Operation], nodes: Sequence[NodeStatus] | None, *, wait: bool
-) -> Said:
+def _summary(project: ComposeProject, engine: str, done: Sequence[Operation], nodes: Sequence[NodeStatus] | None) -> Said:
     facts: dict[str, object] = {
         "project": project.name,
         "engine": engine,
         "nodes": len(project.nodes),
         "clients": len(project.clients),
         "operations": _rows(done),
-        "formed": wait,
+        "formed": nodes is not None,
         "secured": project.is_secured,
         "insecure": bool(project.warning),
         "leader": leader(nodes) if nodes else None,

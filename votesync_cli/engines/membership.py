@@ -130,10 +130,10 @@ def _ask(engine: Engine, project: ComposeProject, leader: int, request: dict[str
         return error.message
 
 
-def hand_over(engine: Engine, project: ComposeProject, name: str, wait: float = 1.0) -> None:
+def hand_over(engine: Engine, project: ComposeProject, name: str) -> None:
     """Let another node lead before `name` stops, so that clients hardly notice; nothing happens if it does not lead.
 
-    If nobody takes over within `wait` seconds, the others elect a leader when this one is gone.
+    If nobody takes over within a second, the others elect a leader when this one is gone.
     """
 
     def leads() -> bool:
@@ -145,4 +145,4 @@ def hand_over(engine: Engine, project: ComposeProject, name: str, wait: float = 
                 return
             if other.name != name and engine.admin(project, name, {"op": "lead", "node": other.id}, 1.0).get("ok"):
                 break
-        wait_until(lambda: not leads(), wait, POLL / 10)
+        wait_until(lambda: not leads(), 1.0, POLL / 10)

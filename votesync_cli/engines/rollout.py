@@ -57,11 +57,11 @@ class Rollout:
         engine, project, name = self.engine, self.project, step.service
         if step.kind in {"remove", "recreate"}:
             engine.remove(project, name)
-        if step.kind in {"create", "recreate"}:
-            self.done.append(step)  # first: a create that fails half-way leaves something to remove
-            engine.create(project, project.service(name))
-            return
         match step.kind:
+            case "create" | "recreate":
+                self.done.append(step)  # first: a create that fails half-way leaves something to remove
+                engine.create(project, project.service(name))
+                return
             case "start":
                 engine.start(project, name)
             case "unpause":
@@ -115,12 +115,9 @@ class Rollout:
 
         Raises: CommandFailed, EnvironmentFault.
         """
-        wanted = {service.name for service in self.project.services}
+        wanted = {service.name for service in self.project.services if (service.role == "client") == (role == "client")}
         for service in self.engine.observe(self.project):
-            if service.service not in wanted:
-                continue
-            is_client = service.role == "client"
-            if is_client == (role == "client") and service.state in ENDED and (not is_client or service.exit_code):
+            if service.service in wanted and service.state in ENDED and (role != "client" or service.exit_code):
                 raise self._ended(service)
 
     def _ended(self, service: Observed) -> VotesyncError:

@@ -23,8 +23,6 @@ from votesync_cli.project.services import ComposeProject, Role, Service
 from votesync_cli.project.sources import ComposeSources
 from votesync_cli.project.spec import ClusterSpec, client_service, node_service, project_name
 
-__all__ = ["ComposeProject", "Service", "authorship", "load", "name_in", "render"]
-
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
 )

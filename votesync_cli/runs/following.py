@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from votesync_cli.engines.base import Engine, LogLine
 from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.compose_file import ComposeProject
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.votes.sampling import Sampler, begin_of_last
 
 MOST_LINES = 20_000  # lines read and not yet decoded
