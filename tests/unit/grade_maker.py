@@ -34,7 +34,7 @@ def trial(directory, data, *messages):
     output.write_bytes(data)
     histories = [write_history(directory / f"{one}.jsonl", _history(one, messages)) for one in {m.session for m in messages}]
     report = check(output, Evidence(read_histories(histories) if histories else None))
-    return Trial("one-client", 1, messages, report=report, blocks=blocks_of(output), looks=2)
+    return Trial(messages, report=report, blocks=blocks_of(output), looks=2)
 
 
 def _history(session, messages):

@@ -119,6 +119,6 @@ def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
 
 
 def test_nodes_that_do_not_start_answer_nobody():
-    run = Trial("one-client", 1, problem="Node 0 ended with exit code 1", log=("NameError: name 'sys' is not defined",))
+    run = Trial(problem="Node 0 ended with exit code 1", log=("NameError: name 'sys' is not defined",))
     assert lines_of(broken(run, named.ANSWERED)) == ["log: NameError: name 'sys' is not defined"]
     assert set(grades(run).values()) == {Grade.BROKEN, Grade.UNTRIED}

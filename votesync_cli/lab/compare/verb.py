@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
+from votesync_cli.actions.pages import save_page
 from votesync_cli.common import Common
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.flags import check_known
@@ -19,10 +20,9 @@ from votesync_cli.lab.compare.contenders import contenders
 from votesync_cli.lab.compare.measure import measure
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
-from votesync_cli.lab.grade.play import play
+from votesync_cli.lab.grade.play import play_seeds
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.progress import say
-from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 
 _AT_ONCE = 6  # clusters
@@ -74,8 +74,7 @@ def compare(
     result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, _played(entrants, names, common.engine))))
     if html is not None:
         template, style = (template_file(name).read_text(encoding="utf-8") for name in ("compare.html.j2", "report.css"))
-        project_files.write_file(html, page.html(result, template, style))
-        say(f"Wrote {html} ({html.stat().st_size:,} bytes).")
+        save_page(html, [page.html(result, template, style)])
     return result
 
 
@@ -105,10 +104,7 @@ def _play(contender: Contender, name: str, engine: str | None, over: threading.E
     """The first run of a scenario that breaks a promise, or the last one; without findings where this node cannot play it."""
     played = Played(name, 1, ())
     try:
-        for seed in range(1, SCENARIOS[name].seeds + 1):
-            if over.is_set():
-                break
-            played, _ = play(contender.node, name, seed, engine)
+        for played in play_seeds(contender.node, name, range(1, SCENARIOS[name].seeds + 1), engine, over):
             if played.broken:
                 break
     except VotesyncError as error:

@@ -18,12 +18,13 @@ from votesync_cli.verify.findings import names as list_of
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """One run of a scenario with its findings; `seconds` is how long it took."""
+    """One run of a scenario with its findings; `seconds` is how long it took, `is_stuck` whether somebody waited in vain."""
 
     scenario: str
     seed: int
     findings: tuple[PromiseGrade, ...]
     seconds: float = 0.0
+    is_stuck: bool = False
 
     @property
     def broken(self) -> dict[str, FailureStory]:

@@ -6,16 +6,15 @@ votesync's own client (`node_runtime.client`) would hide from the judge what it 
 from __future__ import annotations
 
 import contextlib
-import json
 import socket
 import threading
 import time
 from collections.abc import Mapping
-from typing import Any
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
+from votesync_cli.jsonlines import json_object
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.trial import TrialMessage
 from votesync_cli.verify.findings import text_of
@@ -165,7 +164,7 @@ class TrialClient:
 
     def _is_welcome(self, draft: TrialMessage, node: int, line: bytes | None) -> bool:
         """Whether the node answered `hello`, as votesync's own clients expect it."""
-        reply = _object(line or b"")
+        reply = json_object(line or b"")
         if reply.get("ok") is True and isinstance(reply.get("last_seq"), int):
             return True
         if line is not None:
@@ -175,7 +174,7 @@ class TrialClient:
 
     def _heard(self, draft: TrialMessage, node: int, line: bytes) -> bool | None:
         """Judge a line: True for the acknowledgement, False for another answer, None if it is about another message."""
-        mono, reply = now_mono(), _object(line)
+        mono, reply = now_mono(), json_object(line)
         if reply.get("ok") is True and reply.get("session") == draft.session and isinstance(seq := reply.get("seq"), int):
             if seq != draft.seq:
                 return None
@@ -188,14 +187,6 @@ class TrialClient:
         draft.replies.append((mono, node, _shown(line)))
         draft.is_over = reply.get("retry") is not True
         return False
-
-
-def _object(line: bytes) -> dict[str, Any]:
-    try:
-        value = json.loads(line)
-    except (ValueError, RecursionError):
-        return {}
-    return value if isinstance(value, dict) else {}
 
 
 def _shown(line: bytes) -> str:

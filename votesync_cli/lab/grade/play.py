@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from itertools import takewhile
+from threading import Event
 
 from node_runtime.client.history import History, now_mono
 from votesync_cli.engines.polling import wait_until
@@ -31,7 +33,7 @@ class TrialPlayer:
     """Plays a scenario once."""
 
     def __init__(self, name: str, seed: int, stage: TrialCluster) -> None:
-        self._name, self._seed, self._stage = name, seed, stage
+        self._seed, self._stage = seed, stage
         self._scenario = SCENARIOS[name]
         self._reader = FileReader(stage.output)
         self._faults: list[TrialFault] = []
@@ -59,8 +61,6 @@ class TrialPlayer:
         self._reader.look()
         self._stage.output.touch()  # where nothing was written, everything that was answered is lost
         return Trial(
-            self._name,
-            self._seed,
             tuple(draft for client in self._clients for draft in client.drafts if draft.sent),
             tuple(self._faults),
             tuple(self._awaited),
@@ -120,15 +120,16 @@ class TrialPlayer:
                 self._faults.append(TrialFault(verb, done or words, began, hit=bool(done)))
 
 
-def play(command: str | None, name: str, seed: int, engine: str | None) -> tuple[Played, bool]:
-    """Play one scenario on a cluster of its own; its findings, and whether somebody waited for an answer in vain.
+def play_seeds(command: str | None, name: str, seeds: Iterable[int], engine: str | None, stop: Event) -> Iterator[Played]:
+    """Play a scenario with one seed after the other, each on a cluster of its own, until `stop` is set.
 
     Raises: VotesyncError.
     """
-    began = time.monotonic()
-    trial = _try(command, name, seed, engine)
-    is_stuck = bool(trial.problem) or any(awaited.late for awaited in trial.awaited)
-    return Played(name, seed, judge(trial), time.monotonic() - began), is_stuck
+    for seed in takewhile(lambda _: not stop.is_set(), seeds):
+        began = time.monotonic()
+        trial = _try(command, name, seed, engine)
+        is_stuck = bool(trial.problem) or any(awaited.late for awaited in trial.awaited)
+        yield Played(name, seed, judge(trial), time.monotonic() - began, is_stuck)
 
 
 def _try(command: str | None, name: str, seed: int, engine: str | None) -> Trial:
@@ -145,7 +146,7 @@ def _try_once(command: str | None, name: str, seed: int, engine: str | None) -> 
     except VotesyncError as error:
         if command is None or isinstance(error, EnvironmentFault | UsageError):
             raise
-        return Trial(name, seed, problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
+        return Trial(problem=error.message.rstrip("."), log=tuple(error.hint.splitlines()))
     try:
         return TrialPlayer(name, seed, TrialCluster(cluster, seed)).play()
     finally:

@@ -85,8 +85,6 @@ class Sight:
 class Trial:
     """One run of a scenario. `problem` and `log` say why it could not be played to its end, such as a node that died."""
 
-    scenario: str
-    seed: int
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
     awaited: tuple[Awaited, ...] = ()

@@ -17,7 +17,7 @@ from votesync_cli import completions
 from votesync_cli.common import Common
 from votesync_cli.flags import check_known
 from votesync_cli.lab.grade.card import Card, Played
-from votesync_cli.lab.grade.play import play
+from votesync_cli.lab.grade.play import play_seeds
 from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
@@ -71,14 +71,11 @@ def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]], eng
     stop, done, of = threading.Event(), count(1), sum(len(seeds) for _, seeds in runs)
 
     def scenario(name: str, seeds: Sequence[int]) -> Iterator[Played]:
-        for place, seed in enumerate(seeds, 1):
-            if stop.is_set():
-                return
-            played, is_stuck = play(command, name, seed, engine)
+        for place, played in enumerate(play_seeds(command, name, seeds, engine, stop), 1):
             became = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
-            say(f"{next(done):>3} of {of}  {name}, seed {seed}: {became}")
+            say(f"{next(done):>3} of {of}  {name}, seed {played.seed}: {became}")
             yield played
-            if is_stuck:  # it would take as long with the next seed, and tell the same
+            if played.is_stuck:  # it would take as long with the next seed, and tell the same
                 for _ in seeds[place:]:
                     next(done)
                 return
