@@ -174,7 +174,10 @@ def results() -> dict[str, Result]:
                 NodeStatus("cluster_sync_4", 3, "exited", None, "not running"),
             ),
         ),
-        "wait": wait.client_summary([wait.Ended("client_1", 0), wait.Ended("client_2", 1, "no majority for 60 s")]),
+        "wait": wait.client_summary(
+            [Observed(f"client_{n + 1}", "client", n, "exited", exit_code=n) for n in (0, 1)],
+            {"client_2": "no majority for 60 s"},
+        ),
         "send": send.receipts(
             (
                 {"ok": True, "session": "2", "seq": 3, "round": 12, "offset": 4410},

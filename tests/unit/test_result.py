@@ -4,7 +4,6 @@ import json
 
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
-from votesync_cli.commands.wait import Ended
 from votesync_cli.engines.base import NodeStatus, Observed
 from votesync_cli.engines.plan import Operation
 from votesync_cli.result import Answer, Said, Table
@@ -62,17 +61,21 @@ def test_status_shows_why_a_node_does_not_respond():
     assert table.rows[0][table.columns.index("lag")] == "2", "rounds that it has and does not know to be decided"
 
 
+def ended(*codes):
+    return [Observed(f"client_{number + 1}", "client", number, "exited", exit_code=code) for number, code in enumerate(codes)]
+
+
 def test_wait_names_the_client_that_failed():
-    result = wait.client_summary([Ended("client_1", 0), Ended("client_2", 1, "no node answers"), Ended("client_3", None)])
+    result = wait.client_summary(ended(0, 1, None), {"client_2": "no node answers"})
     assert result.exit_code == 1
     assert "client_2 failed with exit code 1: no node answers" in result.page
     assert [row["ok"] for row in result.rows] == [True, False, False]
-    assert wait.client_summary([Ended("client_1", 0)]).exit_code == 0
+    assert wait.client_summary(ended(0), {}).exit_code == 0
 
 
 def test_wait_shows_the_progress_of_a_stopped_client():
     line = json.dumps({"event": "done", "session": "0", "acked": 39, "unknown": 1, "of": 230, "complete": False})
-    assert wait.client_summary([Ended("client_1", 143, line), Ended("client_2", 137)]).page == (
+    assert wait.client_summary(ended(143, 137), {"client_1": line}).page == (
         "0 of 2 clients finished.",
         "client_1 was stopped: 39 of 230 messages acknowledged, 1 unknown.",
         "client_2 was killed: no output",

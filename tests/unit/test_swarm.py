@@ -7,7 +7,7 @@ import pytest
 from docker.errors import APIError
 
 from tests.projects import generated
-from votesync_cli.engines.swarm.create import MountedFile, Placement, service_request
+from votesync_cli.engines.swarm.create import Placement, service_request
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.labels import Host, place_label
@@ -82,9 +82,14 @@ def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(proj
     assert "stays on its host" in notes[0]
 
 
+def stored(filters):
+    return [{"ID": "x1", "Spec": {"Name": filters["name"]}}]
+
+
 def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     node = project.nodes[2]
-    files = [MountedFile("c1", "code", "/code.zip", False), MountedFile("s1", "key", "/run/key.pem", True)]
+    manager = Manager(SimpleNamespace(configs=stored, secrets=stored, create_config=None, create_secret=None))
+    files = [manager.file(project, name, b"", f"/{name}", is_secret=name == "key") for name in ("code", "key")]
     request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
     assert task["Placement"] == {"Constraints": ["node.labels.votesync.demo.cluster_sync_3==0123"]}

@@ -6,9 +6,8 @@ Only who leads or may write is looked up when a fault begins; all other targets 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from random import Random
-from typing import Any
 
 from node_runtime.net.faults import INNER_KINDS
 from votesync_cli.chaos.fault_words import FAULT_KINDS, Request
@@ -62,10 +61,6 @@ class PlannedFault:
             **dict.fromkeys(_CHANCES, f" {self.amount:g} %"),
         }
         return f"{self.kind} {self.target}{detail.get(self.kind, '')}"
-
-    def to_json(self) -> dict[str, Any]:
-        """For the record of a run."""
-        return asdict(self)
 
 
 def draw(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:

@@ -6,6 +6,7 @@ import json
 import secrets
 import time
 from collections.abc import Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
@@ -84,7 +85,7 @@ def chaos(
     if dry_run:
         count = nodes or (len(read_project(common).nodes) if compose_file(common).exists() else 5)
         steps = draw(seed, for_, count, count, fault_kinds)
-        return Answer((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule(steps)), [step.to_json() for step in steps])
+        return Answer((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule(steps)), list(map(asdict, steps)))
     project = _started(common, nodes)
     if not takes_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
@@ -183,7 +184,7 @@ def _verified(case: Case) -> Report:
 def _record(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
     """Create the directory for the schedule and the verdict."""
     record = project.state_dir / "chaos" / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
-    _write(record / "schedule.jsonl", [step.to_json() for step in steps])
+    _write(record / "schedule.jsonl", list(map(asdict, steps)))
     recorder.note_chaos(project, record)
     return record
 

@@ -20,7 +20,7 @@ from votesync_cli.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.engines.context import last_lines, open_engine
 from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import RunOption, point_in_time
 from votesync_cli.progress import say
@@ -140,12 +140,11 @@ def _written(nodes: Iterable[NodeStatus]) -> int:
 
 def _written_by_now(engine: Engine, project: ComposeProject, last: int) -> int:
     """The last round that the cluster has written. Waits a moment for the round `last`, unless no node runs."""
-    deadline = time.monotonic() + UNDER_WAY
-    while True:
+    for _ in ticks(UNDER_WAY):
         nodes = ask_nodes(engine, project, 1.0)
-        if (done := _written(nodes)) >= last or time.monotonic() > deadline or not any(node.status for node in nodes):
-            return done
-        time.sleep(POLL)
+        if _written(nodes) >= last or not any(node.status for node in nodes):
+            break
+    return _written(nodes)
 
 
 def _reach(keep: int) -> int:

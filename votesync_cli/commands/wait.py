@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Sequence
-from typing import Annotated, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Annotated
 
 import typer
 
@@ -28,14 +28,6 @@ LimitOption = Annotated[
 ]
 
 
-class Ended(NamedTuple):
-    """A client that has ended, and the last line that it wrote."""
-
-    service: str
-    exit_code: int | None
-    last_line: str = ""
-
-
 def wait(common: Common, timeout: LimitOption = None) -> Answer:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
@@ -46,7 +38,8 @@ def wait(common: Common, timeout: LimitOption = None) -> Answer:
         if not project.clients:
             raise Inconclusive(f"{project.file.name} has no clients to wait for.", "Send messages with `votesync send`.")
         ended = await_clients(engine, project, float("inf") if timeout is None else time.monotonic() + timeout)
-        return client_summary([_last_words(engine, project, client) for client in ended])
+        failed = [client.service for client in ended if client.exit_code != 0]
+        return client_summary(ended, {name: "".join(last_lines(engine, project, name, 1)) for name in failed})
 
 
 def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[Observed]:
@@ -76,25 +69,20 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     raise TimedOut(f"Timed out waiting for {names}.{why}", "See `votesync status`, or wait longer with --timeout.")
 
 
-def _last_words(engine: Engine, project: ComposeProject, client: Observed) -> Ended:
-    lines = [] if client.exit_code == 0 else last_lines(engine, project, client.service, 1)
-    return Ended(client.service, client.exit_code, lines[-1] if lines else "")
-
-
-def client_summary(clients: Sequence[Ended]) -> Answer:
-    """A summary, and a line for each client that failed."""
+def client_summary(clients: Sequence[Observed], last_words: Mapping[str, str]) -> Answer:
+    """A summary, and a line for each client that failed; `last_words` has the last line that each of those wrote."""
     failed = [client for client in clients if client.exit_code != 0]
     done = len(clients) - len(failed)
     head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done else ''}."
     rows = [{"service": one.service, "exit_code": one.exit_code, "ok": one.exit_code == 0} for one in clients]
-    return Answer((head, *(f"{client.service} {_ending(client)}" for client in failed)), rows, 1 if failed else 0)
+    return Answer((head, *(_ending(client, last_words.get(client.service, "")) for client in failed)), rows, 1 if failed else 0)
 
 
-def _ending(client: Ended) -> str:
+def _ending(client: Observed, last_line: str) -> str:
     """How a client failed, and its progress. Its last line is an event, or the error that stopped it."""
     how = BY_SIGNAL.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
     try:
-        done = json.loads(client.last_line)
-        return f"{how}: {done['acked']} of {done['of']} messages acknowledged, {done['unknown']} unknown."
+        done = json.loads(last_line)
+        return f"{client.service} {how}: {done['acked']} of {done['of']} messages acknowledged, {done['unknown']} unknown."
     except (ValueError, TypeError, KeyError):
-        return f"{how}: {client.last_line or 'no output'}"
+        return f"{client.service} {how}: {last_line or 'no output'}"

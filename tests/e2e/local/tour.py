@@ -80,9 +80,8 @@ def retold(page):
     for name, scenario in DEMOS.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
         before, _, rest = page.partition(begin)
-        steps = [
-            _told(step, shown, takes_seats=number == 0 and scenario.names_nodes) for number, step in enumerate(scenario.steps)
-        ]
+        names_nodes = any("$" in step.command for step in scenario.steps)
+        steps = [_told(step, shown, takes_seats=number == 0 and names_nodes) for number, step in enumerate(scenario.steps)]
         page = before + begin + "\n".join(steps) + end + rest.partition(end)[2]
     return page
 

@@ -24,6 +24,7 @@ from votesync_cli.engines.docker.connection import NAMED_PIPE
 from votesync_cli.engines.docker.sdk_errors import translated
 from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.jsonlines import json_object
 
 
 def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:
@@ -46,10 +47,8 @@ def ask_inside(run: Callable[[Sequence[str]], Finished], name: str, request: dic
     Raises: CommandFailed where the node does not answer, and whatever `run` raises.
     """
     done = run(["python", "-m", "node_runtime", "ctl", json.dumps(request)])
-    with contextlib.suppress(ValueError, IndexError):
-        answer = json.loads(done.stdout.splitlines()[-1])
-        if isinstance(answer, dict):
-            return answer
+    if answer := json_object(b"".join(done.stdout.splitlines()[-1:])):
+        return answer
     reason = " ".join((done.stderr or done.stdout).decode("utf-8", "replace").split()[-40:]) or f"exit code {done.code}"
     raise CommandFailed(f"{name} does not respond: {reason}.", "See `votesync ps`.")
 

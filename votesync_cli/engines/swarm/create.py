@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from docker.types import ConfigReference, SecretReference
+
 from votesync_cli.engines.docker.build_context import node_sources
 from votesync_cli.engines.docker.create import SECOND
 from votesync_cli.engines.docker.labels import own_labels
@@ -21,6 +23,8 @@ from votesync_cli.project.services import ComposeProject, Service
 STATE_DIR = "/var/lib/votesync"
 CODE = "/opt/votesync/node_runtime.zip"
 SECRETS_DIR = "/run/secrets/votesync"
+
+MountedFile = ConfigReference | SecretReference
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,22 +38,6 @@ class Placement:
     port: int
     network: str
     authority: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class MountedFile:
-    """A config or a secret, and where the service sees it."""
-
-    id: str
-    name: str
-    target: str
-    is_secret: bool
-
-    def reference(self) -> dict[str, Any]:
-        """How a service's specification refers to it."""
-        kind = "Secret" if self.is_secret else "Config"
-        seen = {"Name": self.target, "UID": "0", "GID": "0", "Mode": 0o400 if self.is_secret else 0o444}
-        return {f"{kind}ID": self.id, f"{kind}Name": self.name, "File": seen}
 
 
 def service_name(project: ComposeProject, service: str) -> str:
@@ -119,8 +107,8 @@ def _container(
         "StopGracePeriod": math.ceil(service.stop_grace_period) * SECOND,
         "Healthcheck": {"Test": ["NONE"]},
         "DNSConfig": {"Options": ["ndots:1"]},  # else the name of a service that is down takes 10 s to be refused
-        "Configs": [file.reference() for file in files if not file.is_secret],
-        "Secrets": [file.reference() for file in files if file.is_secret],
+        "Configs": [file for file in files if isinstance(file, ConfigReference)],
+        "Secrets": [file for file in files if isinstance(file, SecretReference)],
         "Init": True,
         "ReadOnly": True,
         "CapabilityDrop": ["ALL"],

@@ -14,6 +14,7 @@ from typing import Any
 
 from docker.api.client import APIClient
 from docker.errors import APIError
+from docker.types import ConfigReference, SecretReference
 
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.create import SECOND
@@ -190,7 +191,8 @@ class Manager:
         if not (ids := stored()):
             self._once(f"store a {kind}", lambda: make(full, data, labels={labels.PROJECT: project.name}))
             ids = stored()
-        return MountedFile(next(iter(ids), ""), full, target, is_secret)
+        identity = ids[0] if ids else full  # then the swarm says that it has no such file
+        return SecretReference(identity, full, target, mode=0o400) if is_secret else ConfigReference(identity, full, target)
 
     def marks(self, project: ComposeProject, kind: str = labels.MARK) -> dict[str, str]:
         """The nodes that have been started with an empty journal once, and the ids of the configs that say so.

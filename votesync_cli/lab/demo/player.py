@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import re
 import signal
 import sys
@@ -17,6 +16,7 @@ from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
+from votesync_cli.jsonlines import json_objects
 from votesync_cli.lab.demo.process import Command
 from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, DemoStep
 from votesync_cli.views.terminal import console, painted
@@ -149,7 +149,7 @@ class DemoPlayer:
         """
         for _ in ticks(SEEN_WITHIN):
             command = Command("votesync status --json", self._directory).finish()
-            rows = [json.loads(line) for line in command.output.splitlines() if line.startswith("{")]
+            rows = list(json_objects(command.output.splitlines()))
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
             if len(leaders) == 1:
                 return {seat: (leaders[0] + place) % len(rows) for place, seat in enumerate(DEMO_SEATS)}

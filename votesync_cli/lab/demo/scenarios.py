@@ -46,11 +46,6 @@ class Demo:
     steps: tuple[DemoStep, ...]
     messages: int = 9999
 
-    @property
-    def names_nodes(self) -> bool:
-        """Whether a command names a node by its seat."""
-        return any("$" in step.command for step in self.steps)
-
     def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[DemoStep, ...]:
         """Its steps, between those that begin and end every scenario. `is_up`: the cluster runs, and its clients are idle."""
         begin = (start_step(engine, self.messages, fresh=fresh),) if not is_up else (RESUME,) if self.messages > 1 else ()
