@@ -4,7 +4,8 @@ import os
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, wipe
+from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
+from votesync_cli.engines.docker.build_context import image_name
 
 
 @pytest.fixture
@@ -21,6 +22,25 @@ def make_cluster(base_image, tmp_path, request, monkeypatch):
     yield make
     for cluster in made:
         wipe(cluster.name)
+
+
+@pytest.fixture
+def make_image(base_image, tmp_path):
+    """Images of one test: a short name, and a Dockerfile that may copy from `tmp_path`/context."""
+    names, context = [], tmp_path / "context"
+    context.mkdir()
+
+    def make(name, dockerfile):
+        (context / "Dockerfile").write_text(dockerfile, encoding="utf-8")
+        docker("build", "-q", "-t", tag := f"vst{os.getpid()}-{name}:1", str(context))
+        names.append(tag)
+        return tag
+
+    yield make
+    for name in names:
+        if docker("images", "-q", image_name(name)).strip():  # the node image on top of it
+            docker("rmi", image_name(name))
+        docker("rmi", name)
 
 
 @pytest.fixture(scope="module")

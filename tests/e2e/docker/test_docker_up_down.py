@@ -4,14 +4,12 @@ import os
 import re
 import signal
 import socket
-import subprocess
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import containers, docker, networks
 from tests.ports import RESERVED, free_port
 from tests.waiting import LIMIT, until
-from votesync_cli.engines.docker.build_context import image_name
 from votesync_cli.engines.docker.labels import container_name
 
 UP = ("up", "--engine", "docker", "--nodes", "1", "--messages", "3")
@@ -19,35 +17,21 @@ QUICK = (*UP, "--no-wait")
 
 
 @pytest.fixture
-def old_python(base_image):
-    """An image that has a `python3` and it is 3.9, as far as the build can tell."""
-    name = f"vst{os.getpid()}-old-python:1"
-    script = r'printf "#!/bin/sh\nexit 1\n" > /usr/bin/python3 && chmod 755 /usr/bin/python3; rm -f /usr/local/bin/python*'
-    _built(name, f'FROM {base_image}\nUSER root\nRUN rm -f "$(command -v python)"; {script}\n')
-    yield name
-    docker("rmi", name)
-
-
-@pytest.fixture
-def other_base(base_image):
+def other_base(base_image, make_image):
     """A base image of this test's own, so that there is a node image to build and all its containers are this test's."""
-    name = f"vst{os.getpid()}-base:1"
-    _built(name, f"FROM {base_image}\nLABEL org.votesync.test={os.getpid()}\n")
-    yield name
-    if docker("images", "-q", image_name(name)).strip():
-        docker("rmi", image_name(name))
-    docker("rmi", name)
-
-
-def _built(name, dockerfile):
-    subprocess.run(
-        ["docker", "build", "-q", "-t", name, "-"], input=dockerfile, text=True, check=True, capture_output=True, timeout=LIMIT
-    )
+    return make_image("base", f"FROM {base_image}\nLABEL org.votesync.test={os.getpid()}\n")
 
 
 def assert_nothing_left(cluster):
     assert containers(cluster.name) == []
     assert networks(cluster.name) == []
+
+
+def refused(cluster, *words):
+    """Run a verb that the machine prevents, and that has to leave nothing; what it says."""
+    stderr = cluster.cli(*words, code=4).stderr
+    assert_nothing_left(cluster)
+    return stderr
 
 
 def test_up_publishes_ports_and_down_removes_everything_but_the_data(make_cluster):
@@ -130,30 +114,24 @@ def test_compose_removes_what_votesync_started(make_cluster):
 
 
 def test_a_missing_base_image_is_reported_with_a_solution(make_cluster):
-    cluster = make_cluster("nobase")
-    stderr = cluster.cli(*UP, "--base-image", "localhost:1/votesync/none:1", code=4).stderr
+    stderr = refused(make_cluster("nobase"), *UP, "--base-image", "localhost:1/votesync/none:1")
     assert "The image localhost:1/votesync/none:1 is not on this machine and cannot be pulled" in stderr
     assert "--base-image NAME" in stderr
     assert "--engine local" in stderr
-    assert_nothing_left(cluster)
 
 
 @pytest.mark.long
-def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_cluster, old_python):
-    cluster = make_cluster("oldpython")
-    stderr = cluster.cli(*UP, "--base-image", old_python, code=4).stderr
-    assert f"The image {old_python} has no Python 3.11 or newer." in stderr
-    assert_nothing_left(cluster)
+def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_image, make_cluster, base_image):
+    # Its `python3` is 3.9, as far as the build can tell.
+    script = r'printf "#!/bin/sh\nexit 1\n" > /usr/bin/python3 && chmod 755 /usr/bin/python3; rm -f /usr/local/bin/python*'
+    name = make_image("old-python", f'FROM {base_image}\nUSER root\nRUN rm -f "$(command -v python)"; {script}\n')
+    assert f"The image {name} has no Python 3.11 or newer." in refused(make_cluster("oldpython"), *UP, "--base-image", name)
 
 
 @pytest.mark.long
-def test_an_empty_base_image_is_reported(make_cluster):
-    name = f"vst{os.getpid()}-empty:1"
-    _built(name, "FROM scratch\nLABEL empty=1\n")
-    try:
-        stderr = make_cluster("empty").cli(*UP, "--base-image", name, code=4).stderr
-    finally:
-        docker("rmi", name)
+def test_an_empty_base_image_is_reported(make_image, make_cluster):
+    name = make_image("empty", "FROM scratch\nLABEL empty=1\n")
+    stderr = refused(make_cluster("empty"), *UP, "--base-image", name)
     assert f"The image {name} has no shell, which the build needs." in stderr
     assert re.search(r"^Step 4/12: RUN for python in .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
 
@@ -203,9 +181,8 @@ def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
 def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):
     cluster = make_cluster("port")
     with socket.create_server(("127.0.0.1", port := RESERVED[1])):
-        stderr = cluster.cli("up", "--engine", "docker", "--nodes", "2", "--publish", str(port - 1), code=4).stderr
+        stderr = refused(cluster, "up", "--engine", "docker", "--nodes", "2", "--publish", str(port - 1))
     assert f"Port {port} is already in use." in stderr
-    assert_nothing_left(cluster)
 
 
 @pytest.mark.long
@@ -215,9 +192,7 @@ def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base
     name = container_name(cluster.project, cluster.project.services[0])
     docker("run", "-d", "--init", "--name", name, base_image, "sleep", "600")
     try:
-        stderr = cluster.cli(*UP, code=4).stderr
-        assert f"The container name {name} is taken by container" in stderr
-        assert_nothing_left(cluster)
+        assert f"The container name {name} is taken by container" in refused(cluster, *UP)
         assert docker("inspect", "-f", "{{.State.Running}}", name).strip() == "true"
     finally:
         docker("rm", "-f", name)
@@ -233,10 +208,9 @@ def test_a_node_that_fails_to_start_is_reported_and_up_rolled_back(make_cluster)
     )
     victim = cluster.directory / ".votesync" / "data" / "cluster_sync_2" / "journal"
     victim.write_text("this is no directory")
-    stderr = cluster.cli("up", "--engine", "docker", code=4).stderr  # the node's own exit code for a disk error
+    stderr = refused(cluster, "up", "--engine", "docker")  # the node's own exit code for a disk error
     assert "cluster_sync_2 exited" in stderr
     assert "Rolling back" in stderr
-    assert_nothing_left(cluster)
 
 
 @pytest.mark.long
