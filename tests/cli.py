@@ -38,6 +38,15 @@ def votesync(directory, *words, code=0, **environment):
     return done
 
 
+def with_program(directory):
+    """Write a program `votesync` for this checkout into `directory`/bin; a PATH that begins there."""
+    program = directory / "bin" / "votesync"
+    program.parent.mkdir(exist_ok=True)
+    program.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m votesync_cli "$@"\n', "utf-8")
+    program.chmod(0o755)
+    return f"{program.parent}{os.pathsep}{os.environ['PATH']}"
+
+
 def python(*words, code=0, env=None, **how):
     """Run a Python of its own that finds this checkout, and check its exit code. `how` is passed on to `subprocess.run`."""
     how = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "timeout": LIMIT, **how}

@@ -81,6 +81,12 @@ def test_usage_errors_exit_with_2_and_a_reason(tmp_path, words):
     assert list(tmp_path.iterdir()) == []
 
 
+def test_bench_names_an_invalid_option_and_suggests_up_without_nodes(tmp_path):
+    assert "--in-flight" in votesync(tmp_path, "bench", "--in-flight", "0", code=2).stderr
+    votesync(tmp_path, "generate")
+    assert "votesync up" in votesync(tmp_path, "bench", code=1).stderr
+
+
 def test_an_error_has_a_problem_and_a_solution(tmp_path):
     lines = votesync(tmp_path, "status", code=2).stderr.splitlines()
     assert len(lines) == 2

@@ -5,14 +5,12 @@ import os
 import pty
 import select
 import shutil
-import stat
 import subprocess
-import sys
 import time
 
 import pytest
 
-from tests.cli import ROOT, python, votesync
+from tests.cli import python, votesync, with_program
 from tests.waiting import LIMIT
 
 ROLES = {"leader", "follower", "writer", "minority", "majority", "all"}
@@ -35,11 +33,7 @@ networks:
 
 @pytest.fixture
 def place(tmp_path):
-    """A directory with a program `votesync`, a compose file and two recorded runs."""
-    program = tmp_path / "bin" / "votesync"
-    program.parent.mkdir()
-    program.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m votesync_cli "$@"\n', "utf-8")
-    program.chmod(program.stat().st_mode | stat.S_IXUSR)
+    """A directory with a compose file and two recorded runs."""
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     for name in ("20260101T000000Z", "20260102T000000Z"):
         (tmp_path / ".votesync" / "runs" / name).mkdir(parents=True)
@@ -47,7 +41,7 @@ def place(tmp_path):
 
 
 def environment(place):
-    path = f"{place / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    path = with_program(place)
     return {**os.environ, "PATH": path, "HOME": str(place), "TERM": "dumb", "PS1": "> ", "XDG_CONFIG_HOME": str(place)}
 
 

@@ -37,6 +37,11 @@ class Cluster(Workspace):
         """`votesync up` on the local engine."""
         self.cli("up", "--engine", "local", "--nodes", str(self.nodes), *words)
 
+    def down(self):
+        """`votesync down`, which has to leave no process behind."""
+        self.cli("down")
+        assert self.processes() == []
+
     # --- looking ---
 
     def data(self):

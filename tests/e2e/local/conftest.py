@@ -5,31 +5,38 @@ import pytest
 from tests.e2e.local.cluster import Cluster, Watcher, use_own_ports
 
 
-@pytest.fixture
-def make_cluster(tmp_path):
-    """Clusters of one test: name, number of nodes."""
+def _clusters(directory):
     made = []
 
     def make(name, nodes):
-        made.append(Cluster(tmp_path / name, nodes))
+        made.append(Cluster(directory / name, nodes))
         return made[-1]
 
     yield make
     for cluster in made:
-        cluster.cli("down")
-        assert cluster.processes() == []
+        cluster.down()
+
+
+@pytest.fixture
+def make_cluster(tmp_path):
+    """Clusters of one test: name, number of nodes."""
+    yield from _clusters(tmp_path)
 
 
 @pytest.fixture(scope="module")
-def five(tmp_path_factory):
+def share_cluster(tmp_path_factory):
+    """The same for all tests of a module."""
+    yield from _clusters(tmp_path_factory.mktemp("local"))
+
+
+@pytest.fixture(scope="module")
+def five(share_cluster):
     """Five nodes and five clients that send without end, for all tests of a module; each leaves every node running."""
-    cluster = Cluster(tmp_path_factory.mktemp("local") / "five", 5)
+    cluster = share_cluster("five", 5)
     cluster.cli("generate", "--nodes", "5", "--messages", "1000000", "--rate", "50", "--in-flight", "8")
     use_own_ports(cluster.directory / "compose.yml")
     cluster.cli("up", "--engine", "local")
-    yield cluster
-    cluster.cli("down")
-    assert cluster.processes() == []
+    return cluster
 
 
 @pytest.fixture

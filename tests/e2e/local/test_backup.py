@@ -22,4 +22,4 @@ def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path, copies):
         assert "FAIL" not in shell.run("votesync verify")
     finally:
         shell.run("cd ../backup; votesync down -v")
-        shell.end()
+        shell.close()

@@ -26,13 +26,3 @@ def test_bench_continues_after_a_node_dies_and_reports_it(five):
     _, told = process.communicate(timeout=LIMIT)
     assert process.returncode == 0, told
     five.revive(3)
-
-
-def test_an_invalid_bench_option_is_a_usage_error(make_cluster):
-    assert "--in-flight" in make_cluster("none", 1).cli("bench", "--in-flight", "0", code=2).stderr
-
-
-def test_without_nodes_bench_suggests_up(make_cluster):
-    cluster = make_cluster("none", 1)
-    cluster.cli("generate")
-    assert "votesync up" in cluster.cli("bench", code=1).stderr

@@ -1,11 +1,10 @@
 """`Cluster`, which programs and tests use: a cluster in a `with` block."""
 
 import signal
-from pathlib import Path
 
 import pytest
 
-from tests.cli import python
+from tests.cli import ROOT, python
 from tests.e2e.local.cluster import processes_of
 from tests.waiting import LIMIT, until
 from votesync_cli import Cluster
@@ -56,7 +55,7 @@ def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own():
 
 @pytest.mark.long
 def test_the_example_of_the_docs_runs(capsys):
-    page = (Path(__file__).resolve().parents[3] / "docs" / "PYTHON.md").read_text("utf-8")
+    page = (ROOT / "docs" / "PYTHON.md").read_text("utf-8")
     exec(page.partition("```python\n")[2].partition("```")[0], {})
     assert "output.txt passes " in capsys.readouterr().out
 

@@ -1,15 +1,14 @@
 """`votesync compare` on real clusters."""
 
 import json
-from pathlib import Path
 
 import pytest
 
-from tests.cli import votesync
+from tests.cli import ROOT, votesync
 from votesync_cli.lab.compare.contenders import contenders
 from votesync_cli.lab.compare.measure import measure
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
+EXAMPLES = ROOT / "examples" / "nodes"
 
 
 def test_the_cost_of_an_entry_is_what_theory_says():

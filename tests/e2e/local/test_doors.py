@@ -9,7 +9,7 @@ from node_runtime.protocol.config import parse_peers
 from tests.waiting import until
 
 
-def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refused(make_cluster, tmp_path):
+def test_with_tls_everything_works_as_without_it_and_wrong_tokens_and_plain_connections_are_refused(make_cluster, tmp_path):
     cluster = make_cluster("doors", 3)
     cluster.up("--messages", "20", "--tls")
     access = tmp_path / "team.votesync"
@@ -29,6 +29,10 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
         assert b"ok" not in plain.recv(1000)
     until(lambda: "does not speak TLS" in cluster.cli("tail", "--no-follow", "--json").stdout, "the refusal is in the vote log")
 
+    access.write_text(json.dumps(facts | {"token": "not the token of this cluster"}))  # second: nodes log few refusals
+    assert "this is not the token of this cluster" in cluster.cli("send", "--access", str(access), "x", code=1).stdout
+    assert b"message: x\n" not in cluster.data()
+
     bench = json.loads(cluster.cli("bench", "--for", "500ms", "--in-flight", "64", "--json").stdout.splitlines()[-1])
     assert bench["messages"] > 0
 
@@ -37,16 +41,6 @@ def test_with_tls_everything_works_as_without_it_and_plain_connections_are_refus
     cluster.cli("start", "all")
     cluster.await_clients()
     cluster.cli("verify")
-
-
-def test_a_wrong_token_is_refused_at_once_with_a_reason(make_cluster, tmp_path):
-    cluster = make_cluster("token", 1)
-    cluster.up("--clients", "0", "--tls")
-    facts = json.loads(cluster.cli("access").stdout)
-    access = tmp_path / "team.votesync"
-    access.write_text(json.dumps(facts | {"token": "not the token of this cluster"}))
-    assert "this is not the token of this cluster" in cluster.cli("send", "--access", str(access), "x", code=1).stdout
-    assert b"message: x\n" not in cluster.data()
 
 
 @pytest.mark.parametrize("words", [("--insecure",), ("--tls", "--no-insecure")])

@@ -5,18 +5,15 @@ import json
 import pytest
 
 from node_runtime.client.history import read_events
-from tests.e2e.local.cluster import Cluster
 from tests.waiting import until
 
 
 @pytest.fixture(scope="module")
-def shared_faulty(tmp_path_factory):
+def shared_faulty(share_cluster):
     """The cluster of `faulty`."""
-    cluster = Cluster(tmp_path_factory.mktemp("local") / "faulty", 5)
+    cluster = share_cluster("faulty", 5)
     cluster.up("--faults", "--messages", "100000", "--rate", "40")
-    yield cluster
-    cluster.cli("down")
-    assert cluster.processes() == []
+    return cluster
 
 
 @pytest.fixture
@@ -131,8 +128,8 @@ def test_bad_links_slow_the_cluster_down_without_harm(faulty):
 
 
 def test_without_fault_injection_fault_and_chaos_fail_without_effect(make_cluster):
-    cluster = make_cluster("sound", 3)
-    cluster.up("--messages", "5", "--no-faults")
+    cluster = make_cluster("sound", 1)
+    cluster.up("--clients", "0", "--no-faults")
     refused = cluster.cli("fault", "drop", "0", "10%", code=1)
     assert "Fault injection is off" in refused.stderr
     assert "up --faults" in refused.stderr
@@ -140,9 +137,8 @@ def test_without_fault_injection_fault_and_chaos_fail_without_effect(make_cluste
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
 
 
-def test_a_stopped_node_is_reported(make_cluster):
-    cluster = make_cluster("three", 3)
-    cluster.up("--messages", "5", "--faults")
-    cluster.kill(2)
-    done = cluster.cli("fault", "dup", "50%")
+def test_a_stopped_node_is_reported(faulty):
+    faulty.kill(2)
+    done = faulty.cli("fault", "dup", "50%")
+    faulty.revive(2)
     assert done.stdout == "Injected dup 50 % on every link.\nSkipped node 2: not running.\n"

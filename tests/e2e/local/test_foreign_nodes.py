@@ -1,18 +1,17 @@
 """Nodes that are not votesync's own: the verbs work on them as far as they keep the contract of docs/NODES.md."""
 
-import json
 import sys
 from functools import partial
-from pathlib import Path
 
 import pytest
 
-from tests.cli import votesync
+from tests.cli import ROOT, votesync
+from tests.e2e.workspace import Workspace
 from tests.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
+EXAMPLES = ROOT / "examples" / "nodes"
 
 
 def command(name):
@@ -70,7 +69,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     assert "links | node 0: fault delay from 0 to" in run("tail", "--no-follow").stdout
     assert "node 0 delay from 0 to" in run("timeline").stdout
     run("up")
-    assert [row["state"] for row in rows(run("ps", "--json").stdout) if row["role"] == "node"] == ["running"] * 3
+    assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
     checked = run("verify").stdout
     assert "print no vote-log events" in checked
     assert "passes 8 of 11 rules" in checked
@@ -84,10 +83,6 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
 def test_chaos_needs_no_leader(running):
     done = votesync(running, "chaos", "--for", "5s", "--seed", "1", "--kinds", "kill,pause,partition,delay", code=None)
     assert "there is no leader" not in done.stderr
-
-
-def rows(text):
-    return [json.loads(line) for line in text.splitlines()]
 
 
 @pytest.mark.long

@@ -17,7 +17,6 @@ def test_a_cluster_of_any_size_works(make_cluster, nodes):
     assert states == {f"cluster_sync_{one + 1}": ("running", "healthy", None) for one in range(nodes)} | {
         f"client_{one + 1}": ("exited", "", 0) for one in range(nodes)
     }
-    cluster.cli("down")
-    assert cluster.processes() == []
+    cluster.down()
     assert not (cluster.directory / ".votesync" / "local").exists()
     assert cluster.data().count(b"Mensagem: ") == 10 * nodes, "the data stays"

@@ -48,4 +48,4 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path):
             assert not missing, f"{command} printed:\n{seen}"
     finally:
         shell.run("votesync down -v")
-        shell.end()
+        shell.close()

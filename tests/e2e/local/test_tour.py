@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.e2e.local.tour import TOUR, Shell, blocks, form, retold
+from tests.e2e.local.tour import TOUR, blocks, form, replay, retold
 
 if os.environ.get("UPDATE_TOUR"):
     TOUR.write_text(retold(TOUR.read_text("utf-8")), "utf-8")
@@ -52,16 +52,4 @@ def test_the_tour_tells_the_scenarios_of_the_demo_in_their_words():
 
 @pytest.mark.long
 def test_the_tour_prints_what_the_page_shows(tmp_path):
-    shell = Shell(tmp_path)
-    page, moved = PAGE, 0
-    try:
-        for block in blocks(PAGE):
-            seen = shell.run(block.commands)
-            start, end = (place + moved for place in block.span)
-            page, moved = page[:start] + seen + page[end:], moved + len(seen) - (end - start)
-            if not os.environ.get("UPDATE_TOUR"):
-                assert form(seen) == form(block.shown), f"{block.commands}\nprinted:\n{seen}"
-    finally:
-        shell.end()
-    if os.environ.get("UPDATE_TOUR"):
-        TOUR.write_text(page, "utf-8")
+    replay(TOUR, tmp_path)

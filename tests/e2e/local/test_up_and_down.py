@@ -23,10 +23,20 @@ def _await_line(process, text):
     raise AssertionError(f"it ended without saying {text!r}")
 
 
-def test_a_second_up_only_starts_what_is_missing(make_cluster):
-    cluster = make_cluster("again", 3)
-    cluster.up("--messages", "5")
-    cluster.await_clients()
+@pytest.fixture(scope="module")
+def three(share_cluster):
+    return share_cluster("three", 3)
+
+
+@pytest.fixture
+def cluster(three):
+    """Three nodes that are ready, and whose clients have finished."""
+    three.up("--messages", "5")
+    three.await_clients()
+    return three
+
+
+def test_a_second_up_only_starts_what_is_missing(cluster):
     before = cluster.processes()
     done = cluster.cli(*UP, "--json")
     assert cluster.processes() == before
@@ -40,10 +50,7 @@ def test_a_second_up_only_starts_what_is_missing(make_cluster):
     until(lambda: cluster.has_caught_up(1), "it catches up")
 
 
-def test_the_commands_for_single_nodes(make_cluster):
-    cluster = make_cluster("verbs", 3)
-    cluster.up("--messages", "5")
-    cluster.await_clients()
+def test_the_commands_for_single_nodes(cluster):
     for verb, state, code in (
         ("kill", "exited", 137),
         ("start", "running", None),
@@ -90,8 +97,7 @@ def test_down_removes_the_services_of_a_killed_up(make_cluster, moment):
         _await_line(process, moment)
         end(process, signal.SIGKILL)
     assert cluster.processes() != []
-    cluster.cli("down")
-    assert cluster.processes() == []
+    cluster.down()
 
 
 def test_two_parallel_projects_do_not_interfere(make_cluster):
@@ -106,8 +112,7 @@ def test_two_parallel_projects_do_not_interfere(make_cluster):
         cluster.await_clients()
     before = two.processes()
     one.kill(0, 1)
-    one.cli("down")
-    assert one.processes() == []
+    one.down()
     assert two.processes() == before
     for cluster in (one, two):
         cluster.judge()
@@ -167,15 +172,10 @@ def test_down_and_up_continue_with_the_same_file(make_cluster):
 def test_a_damaged_record_is_reported_by_up_and_repaired_by_down(make_cluster):
     cluster = make_cluster("damaged", 1)
     cluster.up("--messages", "5")
-    _state(cluster).write_text('{"format": 1, "rec')
+    (cluster.directory / ".votesync" / "local" / "damaged" / "state.json").write_text('{"format": 1, "rec')
     assert "state.json is damaged" in cluster.cli("up", "--engine", "local", code=4).stderr
     assert cluster.processes() != []
-    cluster.cli("down")
-    assert cluster.processes() == []
-
-
-def _state(cluster):
-    return cluster.directory / ".votesync" / "local" / cluster.directory.name / "state.json"
+    cluster.down()
 
 
 def test_a_cluster_is_found_after_its_directory_was_renamed(make_cluster):

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from tests.e2e.local.tour import ROOT, Shell, blocks, form
+from tests.e2e.local.tour import ROOT, replay
 from tests.ports import free_port
 from tests.waiting import LIMIT, until
 
@@ -32,9 +32,7 @@ def _accepts(port):
 
 
 def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
-    found = PYTHON.search(PAGE.read_text("utf-8"))
-    assert found is not None
-    (tmp_path / "my_node.py").write_text(found[1], "utf-8")
+    (tmp_path / "my_node.py").write_text(PYTHON.findall(PAGE.read_text("utf-8"))[0], "utf-8")
     port = free_port()
     environment = {**os.environ, "ID": "0", "BIND": "127.0.0.1", "PORT": str(port), "SHARED_DIR": str(tmp_path)}
     asked = [
@@ -57,20 +55,10 @@ def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
 
 @pytest.mark.long
 def test_each_step_gets_the_grade_that_the_page_shows(tmp_path):
-    page, at, program, moved = PAGE.read_text("utf-8"), 0, "", 0
-    shell, updated = Shell(tmp_path), page
-    try:
-        for block in blocks(page):
-            for found in PYTHON.finditer(page, at, block.span[0]):
-                program = changed(program, found[1]) if program else found[1]
-            at = block.span[1]
-            (tmp_path / "tour" / "my_node.py").write_text(program, "utf-8")
-            seen = shell.run(block.commands)
-            start, end = (place + moved for place in block.span)
-            updated, moved = updated[:start] + seen + updated[end:], moved + len(seen) - (end - start)
-            if not os.environ.get("UPDATE_TOUR"):
-                assert form(seen) == form(block.shown), f"{block.commands}\nprinted:\n{seen}"
-    finally:
-        shell.end()
-    if os.environ.get("UPDATE_TOUR"):
-        PAGE.write_text(updated, "utf-8")
+    node = tmp_path / "tour" / "my_node.py"
+
+    def edit(text):
+        for code in PYTHON.findall(text):
+            node.write_text(changed(node.read_text("utf-8"), code) if node.exists() else code, "utf-8")
+
+    replay(PAGE, tmp_path, edit)

@@ -3,26 +3,24 @@
 A lesson is pairs of fenced blocks: `sh` to be run, `text` with what was printed. `form` is what of it is the same in each run.
 """
 
+import contextlib
 import fcntl
 import os
 import pty
 import re
 import select
 import signal
-import stat
 import struct
 import subprocess
-import sys
 import termios
 import textwrap
 import time
-from pathlib import Path
 from typing import NamedTuple
 
+from tests.cli import ROOT, with_program
 from tests.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import DEMOS
 
-ROOT = Path(__file__).resolve().parents[3]
 TOUR = ROOT / "docs" / "TOUR.md"
 COLUMNS = 100
 
@@ -97,20 +95,31 @@ def _told(step, shown, *, takes_seats):
     )
 
 
+def replay(file, directory, before=lambda text: None):
+    """Run the commands of a page, and compare what they print; with UPDATE_TOUR, write it into the page instead.
+
+    `before` gets the text that leads up to each block.
+    """
+    page, updated, at = file.read_text("utf-8"), "", 0
+    with contextlib.closing(Shell(directory)) as shell:
+        for block in blocks(page):
+            before(lead := page[at : block.span[0]])
+            seen = shell.run(block.commands)
+            updated, at = updated + lead + seen, block.span[1]
+            assert os.environ.get("UPDATE_TOUR") or form(seen) == form(block.shown), f"{block.commands}\nprinted:\n{seen}"
+    if os.environ.get("UPDATE_TOUR"):
+        file.write_text(updated + page[at:], "utf-8")
+
+
 class Shell:
     """A bash that reads commands from a pipe and writes to a terminal."""
 
     def __init__(self, directory, name="tour"):
-        program = directory / "bin" / "votesync"
-        program.parent.mkdir()
-        program.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m votesync_cli "$@"\n', "utf-8")
-        program.chmod(program.stat().st_mode | stat.S_IXUSR)
         self._main, terminal = pty.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 50, COLUMNS, 0, 0))
-        path = f"{program.parent}{os.pathsep}{os.environ['PATH']}"
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("VOTESYNC", "COMPOSE", "COLUMNS"))}
-        environment = {**kept, "PATH": path, "TERM": "xterm-256color", "NO_COLOR": "1"}
-        self._program, self._place = program, directory / name
+        environment = {**kept, "PATH": with_program(directory), "TERM": "xterm-256color", "NO_COLOR": "1"}
+        self._program, self._place = directory / "bin" / "votesync", directory / name
         self._place.mkdir()
         self._bash = subprocess.Popen(
             ["bash", "--norc", "--noprofile"],
@@ -139,7 +148,7 @@ class Shell:
         lines = seen.decode().replace("\r\n", "\n").split(end)[0].splitlines()
         return "".join(line.rstrip(" ") + "\n" for line in lines if not _DROPPED.match(line))
 
-    def end(self):
+    def close(self):
         """End the shell, and take the cluster down, whatever became of the tour."""
         os.killpg(self._bash.pid, signal.SIGKILL)
         self._bash.wait()
