@@ -6,6 +6,7 @@ import os
 import re
 import socket
 import threading
+from fnmatch import fnmatchcase
 from unittest import mock
 
 import pytest
@@ -20,6 +21,9 @@ from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
 from votesync_cli.engines.docker.sdk_errors import fault_from_text
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.project.services import Build, ComposeProject, Mount, Port, Service
+
+NOWHERE = "unix:///nowhere/docker.sock"
+INVALID = "4 DOCKER_HOST is not the address of a Docker Engine. | Set it to something like unix:///var/run/docker.sock*"
 
 
 def service(name="cluster_sync_1", **fields):
@@ -57,13 +61,18 @@ def test_an_engine_that_takes_its_time_to_describe_itself_is_used(fake):
     assert connect(fake.host) == "connected"
 
 
-def test_a_missing_socket_is_reported_with_both_solutions(tmp_path):
-    error = connect("unix:///nowhere/docker.sock")
-    assert error.startswith(
-        "4 Cannot connect to the Docker Engine at unix:///nowhere/docker.sock: the socket does not exist. |"
-    )
-    assert "systemctl start docker" in error
-    assert "--engine local" in error
+@pytest.mark.parametrize(
+    ("host", "pattern"),
+    [
+        (NOWHERE, f"4 Cannot connect to the Docker Engine at {NOWHERE}: the socket does not exist. |*"),
+        (NOWHERE, "*systemctl start docker*--engine local*"),
+        ("carrier-pigeon://roof", INVALID),
+        ("garbage", INVALID),
+        ("tcp://127.0.0.1:1", "*--engine local. DOCKER_HOST points there."),
+    ],
+)
+def test_a_wrong_address_is_reported_with_its_source_and_solutions(host, pattern):
+    assert fnmatchcase(connect(host), pattern)
 
 
 def test_a_dead_socket_means_that_the_daemon_is_down(fake):
@@ -100,18 +109,6 @@ def test_permission_denied_names_the_group(fake):
     assert done.stdout.startswith(
         "Cannot connect to the Docker Engine at X: permission denied. Join its group (sudo usermod -aG"
     )
-
-
-@pytest.mark.parametrize("host", ["carrier-pigeon://roof", "garbage"])
-def test_an_invalid_address_is_reported(host):
-    error = connect(host)
-    assert error.startswith(
-        "4 DOCKER_HOST is not the address of a Docker Engine. | Set it to something like unix:///var/run/docker.sock"
-    )
-
-
-def test_a_wrong_address_is_reported_with_its_source():
-    assert connect("tcp://127.0.0.1:1").endswith("--engine local. DOCKER_HOST points there.")
 
 
 def test_an_exhausted_address_pool_is_reported(fake, tmp_path):
@@ -284,11 +281,9 @@ def test_an_engine_on_another_machine_is_recognized(monkeypatch, host, is_other)
 
 def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
     old, new = mounting(tmp_path, user="1000:1000"), mounting(tmp_path, user="0:0", security_opt=("label=disable",))
-    warnings = list(unfit(old, rootless=True, selinux=True))
-    assert [part in line for part, line in zip(["`user` from 1000:1000", "label=disable"], warnings, strict=True)] == [
-        True,
-        True,
-    ]
+    user, label = unfit(old, rootless=True, selinux=True)
+    assert "`user` from 1000:1000" in user
+    assert "label=disable" in label
     assert list(unfit(new, rootless=True, selinux=True)) == list(unfit(old, rootless=False, selinux=False)) == []
     request = create_request(old, old.nodes[0], image_id="", compose_hash="", rootless=True, selinux=True)
     assert (request["User"], request["HostConfig"]["SecurityOpt"]) == ("0:0", ["label=disable"])

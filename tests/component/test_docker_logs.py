@@ -146,6 +146,13 @@ class Scene:
         thread.start()
         return thread
 
+    def end(self, stream=None):
+        """Let the container end, and its stream if that does not hang; no more lines may come."""
+        self.containers[0].state = "exited"
+        if stream is not None:
+            stream.put(None)
+        assert self.next() is None
+
     def next(self):
         line = self.lines.get(timeout=LIMIT)
         assert not isinstance(line, Exception), line
@@ -183,9 +190,7 @@ def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(sce
     first.put(None)
     second = container.follower()
     assert scene.next() == "three"
-    container.state = "exited"
-    second.put(None)
-    assert scene.next() is None
+    scene.end(second)
 
 
 def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene, container):
@@ -199,9 +204,7 @@ def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene, container)
     first.put(None)
     second = container.follower()
     assert scene.next() == "two"
-    container.state = "exited"
-    second.put(None)
-    assert scene.next() is None
+    scene.end(second)
 
 
 def test_a_hanging_stream_ends_after_the_containers_die_event_with_its_last_line(scene, container):
@@ -226,9 +229,7 @@ def test_following_continues_after_a_restart(scene, container):
     second.put(f"{stamp(5)} after\n")
     assert scene.next() == "after"
     container.written.append(f"{stamp(5)} after\n")
-    container.state = "exited"
-    second.put(None)
-    assert scene.next() is None
+    scene.end(second)
 
 
 def test_following_continues_with_a_replacement_container(scene, tmp_path):
@@ -244,8 +245,7 @@ def test_following_continues_with_a_replacement_container(scene, tmp_path):
     second.put(f"{stamp(5)} after\n")
     assert scene.next() == "after"
     new.written = [f"{stamp(5)} after\n"]
-    new.state = "exited"
-    assert scene.next() is None, "a stream left open by the first one does not block"
+    scene.end()  # a stream left open by the first one does not block
 
 
 def test_following_a_stopped_container_ends_immediately(scene, container):

@@ -189,18 +189,14 @@ def test_teardown_alone_stops_leftover_processes(local, waiter):
     assert not is_alive(pid)
 
 
-def test_two_projects_in_one_directory_do_not_interfere(local, tmp_path):
+def test_two_projects_in_one_directory_do_not_interfere(local, launch, tmp_path):
     both = [
-        project(tmp_path, node(tmp_path, 0, PEERS="0=cluster_sync_1:6000", CLUSTER_PORT="6000"), name=name)
-        for name in ("toy", "toy2")
+        launch(node(tmp_path, 0, PEERS="0=cluster_sync_1:6000", CLUSTER_PORT="6000"), name=name) for name in ("toy", "toy2")
     ]
-    for made in both:
-        start_all(local, made)
     addresses = {seen(local, made).client_address for made in both}
     assert len(addresses) == 2
     remove_all(local, both[0])
     assert seen(local, both[1], "cluster_sync_1").state == "running"
-    remove_all(local, both[1])
 
 
 @pytest.mark.usefixtures("launch")
@@ -227,9 +223,8 @@ def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(tmp_path
     other.release()
 
 
-def test_a_port_stays_reserved_while_its_node_is_down(local, tmp_path):
-    made = project(tmp_path / "a", node(tmp_path / "a", 0), node(tmp_path / "a", 1))
-    start_all(LocalEngine(), made)
+def test_a_port_stays_reserved_while_its_node_is_down(local, launch, tmp_path):
+    made = launch(node(tmp_path / "a", 0), node(tmp_path / "a", 1), directory=tmp_path / "a")
     ports = json.loads(file_of(made).read_text())["ports"]["cluster_sync_1"]
     local.kill(made, "cluster_sync_1")
     other = project(tmp_path / "b", node(tmp_path / "b", 0))
@@ -240,7 +235,6 @@ def test_a_port_stays_reserved_while_its_node_is_down(local, tmp_path):
     local.start(made, "cluster_sync_1")
     second.teardown(other)
     assert seen(local, made).state == "running"
-    remove_all(local, made)
 
 
 def test_a_service_that_exists_is_not_created_again(local, waiter):

@@ -1,15 +1,17 @@
-"""How `up` executes a plan on an engine, and restores the previous state if that fails."""
+"""How `up` and `replace` change what runs on an engine, and `up` restores the previous state if that fails."""
 
 import time
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.projects import generated
+from tests.unit.test_membership import members
 from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
-from votesync_cli.engines import rolling
+from votesync_cli.engines import membership, rolling
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import changes, plan
 from votesync_cli.engines.rollout import Rollout
@@ -252,3 +254,23 @@ def test_wait_says_which_client_does_not_run_where_and_why(project, progress, ch
         await_clients(engine, project, 0.0)
     assert progress == ["Waiting for 1 of 3 clients", why]
     assert why in caught.value.message
+
+
+def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch, tmp_path):
+    project = generated(tmp_path, nodes=4, first=3)
+    engine = MemoryEngine(project, [*project.nodes, replace(project.nodes[0], name="cluster_sync_5", id=4)])
+    run = Rollout(engine, project, time.monotonic() + 60)
+    engine.kill(project, "cluster_sync_5")
+    run.check_alive("node")  # that one is to go anyway
+    engine.kill(project, "cluster_sync_4")
+    monkeypatch.setattr(membership, "_members", lambda *_: None)
+    with pytest.raises(CommandFailed, match="cluster_sync_4 exited with exit code 137"):
+        membership.converge(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
+
+
+def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch, tmp_path):
+    seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
+    monkeypatch.setattr(membership, "_members", lambda *_: next(seen))
+    monkeypatch.setattr(membership, "_ask", lambda *_: "")
+    membership.converge(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
+    assert retired == [2]

@@ -2,7 +2,6 @@
 
 import contextlib
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
@@ -22,9 +21,9 @@ def read(text, environment=None):
     return parse(text, FILE, "demo", environment or {})
 
 
-def edited(old, new, count=1, text=THREE):
-    assert text.count(old) >= 1, old
-    return text.replace(old, new, count)
+def edited(old, new, text=THREE):
+    assert old in text
+    return text.replace(old, new, 1)
 
 
 def refused(text, environment=None):
@@ -204,7 +203,8 @@ def test_an_edited_file_is_distinguished_from_a_generated_one():
     assert authorship("") == "foreign"
 
 
-WRONG: list[tuple[str, str, str, str]] = [
+SECOND_NODE = THREE[THREE.index("  cluster_sync_2:\n") : THREE.index("  cluster_sync_3:\n")]
+WRONG = [
     # what to replace, with what, the line where the complaint points, what it says
     ('      ID: "1"', '      ID: "00"', 'ID: "00"', "ID 0 is already used by cluster_sync_1"),
     ('      ID: "1"', '      ID: "one"', 'ID: "one"', "its ID is 'one'"),
@@ -240,12 +240,14 @@ WRONG: list[tuple[str, str, str, str]] = [
     ("./.votesync/data/cluster_sync_2:/data", "./x:/elsewhere", "DATA_DIR", "no volume is mounted there"),
     ("cluster_sync_2: {condition: service_healthy}", "nobody: {condition: service_healthy}", "", "'nobody'"),
     ("  cluster_sync_2:\n", "  cluster_sync_1:\n", "", "duplicate key 'cluster_sync_1'"),
+    (SECOND_NODE, "", "", "PEERS names node 1, but no service has ID 1"),
+    ('"1"\n    depends_on', '"1"\n      SESSION: "0"\n    depends_on', 'SESSION: "0"', "SESSION 0 is already used by client_1"),
     ("services:\n", "services: 3\nother:\n", "services: 3", "the file has no services"),
     ("  client_1:\n", "  client_1: nothing\n  client_7:\n", "client_1: nothing", "client_1 is 'nothing'"),
 ]
 
 
-@pytest.mark.parametrize(("old", "new", "where", "says"), WRONG)
+@pytest.mark.parametrize(("old", "new", "where", "says"), WRONG, ids=[says for *_, says in WRONG])
 def test_an_invalid_file_is_reported_with_its_line(old, new, where, says):
     text = edited(old, new)
     line, message = refused(text)
@@ -270,20 +272,6 @@ def test_an_invalid_file_is_reported_with_its_line(old, new, where, says):
 )
 def test_other_files_are_rejected(text, says):
     assert says in refused(text)[1]
-
-
-def test_a_missing_node_is_reported():
-    start = THREE.index("  cluster_sync_2:\n")
-    end = THREE.index("  cluster_sync_3:\n", start)
-    _, message = refused(THREE[:start] + THREE[end:])
-    assert "PEERS names node 1, but no service has ID 1" in message
-
-
-def test_two_clients_cannot_share_a_session():
-    text = edited('      ID: "1"\n    depends_on', '      ID: "1"\n      SESSION: "0"\n    depends_on')
-    line, message = refused(text)
-    assert "SESSION 0 is already used by client_1" in message
-    assert line == line_of(text, 'SESSION: "0"')
 
 
 def test_a_required_variable_is_reported():
@@ -326,7 +314,7 @@ def test_a_client_is_not_a_node():
         read(THREE).find_node("client_1")
 
 
-JUNK: Any = st.recursive(
+JUNK = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=5),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=5), inner, max_size=3),
 )

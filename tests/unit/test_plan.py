@@ -6,15 +6,13 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.projects import parse
+from tests.projects import generated
 from votesync_cli.engines.base import Observed
 from votesync_cli.engines.plan import Operation, changes, plan, rollback
-from votesync_cli.project.compose_file import render
-from votesync_cli.project.spec import ClusterSpec
 
 
 def project(nodes=2, messages=50):
-    return parse(render(ClusterSpec(cluster="demo", nodes=nodes, messages=messages)), Path("/x/compose.yml"), "demo", {})
+    return generated(Path("/x"), nodes, messages=messages)
 
 
 TWO = project()

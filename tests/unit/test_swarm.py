@@ -153,20 +153,11 @@ def test_a_manager_that_leads_has_its_address_from_the_managers():
     assert (Host.read(node).address, Host.read(node).joined) == ("203.0.113.7", "10.0.0.1")
 
 
-class AnothersManager:
-    """Nothing runs, but somebody else's nodes left journals under the same name."""
-
-    def deployed(self, project, patience):
-        return []
-
-    def owners(self, project):
-        return {"another"}
-
-
 def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
     project = generated(tmp_path, cluster="demo", nodes=3, copies=True, listen="0.0.0.0")
+    manager = SimpleNamespace(deployed=lambda *_: [], owners=lambda _: {"another"})  # nothing runs, but their journals are left
     with pytest.raises(EnvironmentFault, match="from another directory"):
-        SwarmEngine(AnothersManager()).prepare(project)
+        SwarmEngine(manager).prepare(project)
 
 
 @pytest.mark.parametrize(
