@@ -25,9 +25,9 @@ def test_every_command_line_is_accepted(release):
 def test_every_option_is_there(release):
     gone = []
     for name, options in json.loads((HERE / release / "cli-options.json").read_text(encoding="utf-8")).items():
-        known = _options([] if name == "/" else name.split())
+        today = _options([] if name == "/" else name.split())
         then = {word for option in options if not option.startswith("ARG ") for word in option.split()}
-        gone += [f"{release}: votesync {name.strip('/')} {option}" for option in sorted(then - known)]
+        gone += [f"{release}: votesync {name.strip('/')} {option}" for option in sorted(then - today)]
     assert not gone, "options of released versions are gone:\n" + "\n".join(gone)
 
 

@@ -24,5 +24,5 @@ def test_what_a_newer_version_wrote_is_not_called_damaged(file, tmp_path):
     path.write_text(text.replace(old, new), encoding="utf-8")
     for run in "latest", str(path.relative_to(project)).removesuffix(f"/{file}"):
         for verb in ["verify"], ["explain", "1"], ["report"]:
-            told = votesync(project, *verb, "--run", run, code=4).stderr
-            assert re.search(r"was written by a newer votesync \(format 9; this one reads up to 1\)", told), told
+            stderr = votesync(project, *verb, "--run", run, code=4).stderr
+            assert re.search(r"was written by a newer votesync \(format 9; this one reads up to 1\)", stderr), stderr

@@ -20,13 +20,13 @@ def run(*words, directory):
 
 
 def test_the_version_names_the_commit(tmp_path):
-    told = votesync(tmp_path, "--version").stdout.split()
-    assert told[0] == "votesync"
-    assert tuple(map(int, told[1].split("."))) > (0, 1, 0), (
+    version = votesync(tmp_path, "--version").stdout.split()
+    assert version[0] == "votesync"
+    assert tuple(map(int, version[1].split("."))) > (0, 1, 0), (
         "pip keeps the old code where the number is that of a released version"
     )
     if (ROOT / ".git").exists():
-        assert told[2].strip("()").partition("-")[0] == run("git", "rev-parse", "--short=7", "HEAD", directory=ROOT)
+        assert version[2].strip("()").partition("-")[0] == run("git", "rev-parse", "--short=7", "HEAD", directory=ROOT)
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this is no checkout")
@@ -45,6 +45,8 @@ def test_packages_are_whole_and_know_their_commit(tmp_path):
     (wheel,) = tmp_path.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(target)
-    told = run(sys.executable, "-S", "-c", "from votesync_cli.version import full_version as v; print(v())", directory=target)
-    assert run("git", "rev-parse", "--short=7", "HEAD", directory=checkout) in told
+    version = run(
+        sys.executable, "-S", "-c", "from votesync_cli.version import full_version as v; print(v())", directory=target
+    )
+    assert run("git", "rev-parse", "--short=7", "HEAD", directory=checkout) in version
     assert {path.name for path in (ROOT / "templates").iterdir()} == {path.name for path in target.glob("*/templates/*")}

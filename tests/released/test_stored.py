@@ -76,8 +76,10 @@ def _converse(directory, release):
                     assert connection.recv(100).decode() == then, f"{release} answered {request} with {then}"
                     continue
                 today = json.loads(replies.readline())
-                told = {name: value for name, value in then.items() if name not in today or _differs(name, value, today[name])}
-                assert not told, f"{release} answered {request} with {told}, today's version with {today}"
+                changed = {
+                    name: value for name, value in then.items() if name not in today or _differs(name, value, today[name])
+                }
+                assert not changed, f"{release} answered {request} with {changed}, today's version with {today}"
 
 
 def _differs(name, then, today):

@@ -31,8 +31,8 @@ import importlib, os, pkgutil, signal, socket, sys
 import votesync_cli
 
 def import_all():
-    for found in pkgutil.walk_packages(votesync_cli.__path__, "votesync_cli."):
-        importlib.import_module(found.name)
+    for module in pkgutil.walk_packages(votesync_cli.__path__, "votesync_cli."):
+        importlib.import_module(module.name)
 
 import_all()  # other packages, which look for themselves what there is
 for name in [name for name in sys.modules if name.partition(".")[0] in {"votesync_cli", "node_runtime"}]:
@@ -69,8 +69,8 @@ def uses(tree):
 def test_only_a_few_places_use_what_only_posix_has():
     files = [path.relative_to(ROOT) for package in ("node_runtime", "votesync_cli") for path in (ROOT / package).rglob("*.py")]
     others = [path for path in files if not any(fnmatch(path.as_posix(), corner) for corner in CORNERS)]
-    found = [f"{path}: {use}" for path in others for use in uses(ast.parse((ROOT / path).read_text("utf-8")))]
-    assert not found, "ask node_runtime.platform instead:\n" + "\n".join(found)
+    misplaced = [f"{path}: {use}" for path in others for use in uses(ast.parse((ROOT / path).read_text("utf-8")))]
+    assert not misplaced, "ask node_runtime.platform instead:\n" + "\n".join(misplaced)
 
 
 def test_every_module_is_imported_and_every_verb_explains_itself_without_posix():

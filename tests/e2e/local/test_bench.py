@@ -9,11 +9,11 @@ from tests.waiting import LIMIT, until
 
 
 def test_messages_counted_by_bench_are_in_the_file(five):
-    said = json.loads(five.cli("bench", "--for", "0.5", "--clients", "7", "--in-flight", "8", "--json").stdout)
-    assert (said["clients"], said["nodes"], said["unknown"]) == (7, 5, 0)
-    written = re.findall(rf"client {said['name']}\.\d+ time: \d+ - message: \d{{16}}\n".encode(), five.data())
-    assert len(written) == said["acked"] > 0
-    assert said["p50_us"] > 0
+    figures = json.loads(five.cli("bench", "--for", "0.5", "--clients", "7", "--in-flight", "8", "--json").stdout)
+    assert (figures["clients"], figures["nodes"], figures["unknown"]) == (7, 5, 0)
+    written = re.findall(rf"client {figures['name']}\.\d+ time: \d+ - message: \d{{16}}\n".encode(), five.data())
+    assert len(written) == figures["acked"] > 0
+    assert figures["p50_us"] > 0
     assert "passes 11 rules" in five.cli("verify").stdout
 
 
@@ -23,6 +23,6 @@ def test_bench_continues_after_a_node_dies_and_reports_it(five):
     process = five.begin("bench", "--for", "3s", "--clients", "5", "--in-flight", "4")
     until(lambda: five.data().count(b": client bench-") > before, "the load has begun")
     five.kill(3)
-    _, told = process.communicate(timeout=LIMIT)
-    assert process.returncode == 0, told
+    _, stderr = process.communicate(timeout=LIMIT)
+    assert process.returncode == 0, stderr
     five.revive(3)

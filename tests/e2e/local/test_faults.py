@@ -14,10 +14,10 @@ from tests.waiting import until
 @pytest.mark.long
 def test_any_node_may_be_killed_and_recovers(busy, victim):
     leader = busy.leader()
-    chosen = leader if victim == "leader" else (leader + 1) % 5
-    busy.kill(chosen)
+    node = leader if victim == "leader" else (leader + 1) % 5
+    busy.kill(node)
     busy.await_service()
-    busy.revive(chosen)
+    busy.revive(node)
 
 
 def test_any_two_nodes_may_be_killed_including_the_leader(busy):

@@ -14,8 +14,8 @@ from tests.waiting import until
 
 def config_of(cluster, node):
     """What a running node was started with."""
-    told = Path(f"/proc/{cluster.pid(node)}/environ").read_text()
-    return NodeConfig.from_env(dict(line.split("=", 1) for line in told.split("\0") if line))
+    variables = Path(f"/proc/{cluster.pid(node)}/environ").read_text()
+    return NodeConfig.from_env(dict(line.split("=", 1) for line in variables.split("\0") if line))
 
 
 def answer(cluster, node, keys):
@@ -27,10 +27,10 @@ def answer(cluster, node, keys):
         client_context(files.ca, files).wrap_socket(wire) as door,
     ):
         door.sendall(encode_hello(config.cluster_tag, 2))
-        said = b""
-        while (found := read_answer(said, config.cluster_tag)) is None:
-            said += door.recv(1000)
-    return found.problem
+        received = b""
+        while (reply := read_answer(received, config.cluster_tag)) is None:
+            received += door.recv(1000)
+    return reply.problem
 
 
 def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make_cluster, tmp_path):

@@ -57,8 +57,8 @@ def test_an_up_that_recreates_all_nodes_does_it_one_by_one_and_leaders_hand_over
     cluster.cli("up", "--round-window", "20")
     assert not set(before) & {cluster.pid(node) for node in range(3)}
     runs = cluster.directory / ".votesync" / "runs"  # what the nodes said before they were recreated
-    said = [line for log in runs.glob("20*/votes/*") for line in log.read_text().splitlines() if '"handover"' in line]
-    assert said
-    assert all(json.loads(line)["ok"] for line in said)
+    handovers = [line for log in runs.glob("20*/votes/*") for line in log.read_text().splitlines() if '"handover"' in line]
+    assert handovers
+    assert all(json.loads(line)["ok"] for line in handovers)
     cluster.await_clients()
     cluster.cli("verify")

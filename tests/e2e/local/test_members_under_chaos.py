@@ -19,8 +19,8 @@ def test_a_cluster_grows_to_seven_and_shrinks_to_three_under_chaos(make_cluster)
 
     for nodes in (7, 3):
         until(lambda nodes=nodes: has(nodes), f"there are {nodes} members")
-    _, said = chaos.communicate()
-    assert chaos.returncode == 0, said
+    _, stderr = chaos.communicate()
+    assert chaos.returncode == 0, stderr
     assert cluster.status(0)["nodes"] == 3
     cluster.stop_clients()
     cluster.judge()

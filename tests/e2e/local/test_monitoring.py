@@ -53,10 +53,10 @@ def test_nodes_export_what_the_page_and_the_example_name(make_cluster):
     leader = cluster.leader()
     assert fetch(cluster, leader, "/health") == (200, "healthy\n")
     until(lambda: all(measure(cluster, node)[1]["votesync_lag_rounds"] == 0 for node in range(3)), "all have everything")
-    told = [measure(cluster, node) for node in range(3)]
-    names, own = told[leader]
-    assert [samples["votesync_is_leader"] for _, samples in told] == [float(node == leader) for node in range(3)]
-    assert sum(samples["votesync_messages_total"] for _, samples in told) >= 150
+    metrics = [measure(cluster, node) for node in range(3)]
+    names, own = metrics[leader]
+    assert [samples["votesync_is_leader"] for _, samples in metrics] == [float(node == leader) for node in range(3)]
+    assert sum(samples["votesync_messages_total"] for _, samples in metrics) >= 150
     assert own["votesync_latency_seconds_count"] == own['votesync_latency_seconds_bucket{le="+Inf"}'] == 150
     assert own['votesync_free_bytes{disk="journal"}'] > 0
 

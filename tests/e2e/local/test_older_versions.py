@@ -30,7 +30,7 @@ class Mixed:
     def start(self, node, code):
         """Start a node with the code in this directory; stop it before, if it runs."""
         self.stop(node)
-        told = {
+        variables = {
             "ID": str(node),
             "PORT": str(self.clients[node]),
             "CLUSTER_PORT": str(self.peers[node]),
@@ -42,7 +42,7 @@ class Mixed:
         }
         with (self.root / f"log{node}").open("ab") as log:
             self.running[node] = subprocess.Popen(
-                [sys.executable, "-m", "node_runtime", "node"], cwd=code, env=os.environ | told, stdout=log, stderr=log
+                [sys.executable, "-m", "node_runtime", "node"], cwd=code, env=os.environ | variables, stdout=log, stderr=log
             )
 
     def stop(self, node):

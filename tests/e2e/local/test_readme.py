@@ -25,13 +25,13 @@ def clone(target):
 
 def commands():
     """Every command of the page, and what is shown below it."""
-    found = []
+    pairs = []
     for kind, text in BLOCK.findall(PAGE):
         if kind == "sh":
-            found += [(line, "") for line in text.splitlines()]
+            pairs += [(line, "") for line in text.splitlines()]
         else:
-            found += [(line, shown) for line, _, shown in (part.partition("\n") for part in text.split("$ ")[1:])]
-    return found
+            pairs += [(line, shown) for line, _, shown in (part.partition("\n") for part in text.split("$ ")[1:])]
+    return pairs
 
 
 @pytest.mark.long

@@ -8,8 +8,8 @@ import pytest
 
 def verdict(cluster, *words):
     """Rule by rule, without where the file lay; how far journals know what is decided moves on by itself."""
-    said = [row for row in cluster.rows("verify", *words) if "rule" in row]
-    return [(row["rule"], row["status"], "" if row["rule"] == "agreement" else row["detail"]) for row in said]
+    rules = [row for row in cluster.rows("verify", *words) if "rule" in row]
+    return [(row["rule"], row["status"], "" if row["rule"] == "agreement" else row["detail"]) for row in rules]
 
 
 def test_a_run_outlives_its_cluster(make_cluster):
@@ -75,8 +75,8 @@ def test_up_and_down_work_if_no_run_can_be_recorded(make_cluster):
     cluster = make_cluster("in the way", 1)
     (cluster.directory / ".votesync").mkdir()
     (cluster.directory / ".votesync" / "runs").write_text("a file")
-    said = cluster.cli("up", "--engine", "local", "--nodes", "1", "--messages", "5").stderr
-    assert said.count("note: this run is not recorded: ") == 1
+    stderr = cluster.cli("up", "--engine", "local", "--nodes", "1", "--messages", "5").stderr
+    assert stderr.count("note: this run is not recorded: ") == 1
     assert cluster.cli("runs").stdout.startswith("No runs are recorded in ")
     cluster.await_clients()
     cluster.cli("verify")
