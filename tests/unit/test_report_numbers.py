@@ -43,8 +43,8 @@ def test_the_time_axis_is_covered_by_a_few_round_intervals(start, span):
 
 def test_values_belong_to_the_interval_of_their_time():
     cut = Grid(100, 10, 3)
-    assert numbers.sums(cut, [(100, 1), (109, 2), (110, 4), (129, 8), (500, 16)]) == [3, 4, 24]
-    assert numbers.spreads(cut, [(101, 5), (102, 9), (125, 1)]) == [(2, 5, 9, 9), None, (1, 1, 1, 1)]
+    assert cut.split([(100, 1), (109, 2), (110, 4), (129, 8), (500, 16)]) == [[1, 2], [4], [8, 16]]
+    assert list(map(spread, cut.split([(101, 5), (102, 9), (125, 1)]))) == [(2, 5, 9, 9), None, (1, 1, 1, 1)]
 
 
 def test_the_buckets_of_a_histogram_are_adjacent_and_contain_every_value():

@@ -117,10 +117,10 @@ def test_an_election_has_requests_votes_and_followers():
 
 
 def test_clients_have_lanes_on_request():
-    assert list(map(str, drawn().lanes)) == [f"node {node}" for node in range(5)]
+    assert drawn().lanes == [f"node {node}" for node in range(5)]
     picture = drawn(choice=DiagramScope(clients=True))
-    assert list(map(str, picture.lanes[5:])) == ["client 0", "client 1", "client 2", "client 3", "client 4"]
-    sends = [(str(picture.lanes[a.lane]), str(picture.lanes[a.to])) for a in picture.arrows if a.kind == "send"]
+    assert picture.lanes[5:] == ["client 0", "client 1", "client 2", "client 3", "client 4"]
+    sends = [(picture.lanes[a.lane], picture.lanes[a.to]) for a in picture.arrows if a.kind == "send"]
     assert ("client 3", "node 3") in sends
     assert len([a for a in picture.arrows if a.kind == "ack"]) == len(sends) == 8
     assert [mark.t for mark in picture.marks] == sorted(mark.t for mark in picture.marks)
@@ -196,7 +196,7 @@ def test_the_svg_is_well_formed_and_has_every_arrow_and_every_lane():
     name = "{http://www.w3.org/2000/svg}"
     assert root.findtext(f"{name}title") == "a <b> & c"
     assert len([r for r in root.iter(f"{name}rect") if r.get("class") == "hold"]) == len(picture.bars) + 1  # the legend's
-    assert {t.text for t in root.iter(f"{name}text")} >= set(map(str, picture.lanes))
+    assert {t.text for t in root.iter(f"{name}text")} >= set(picture.lanes)
     votes = [p for p in root.iter(f"{name}path") if p.get("class") == "vote" and p.get("fill") == "none"]
     assert len(votes) == len([a for a in picture.arrows if a.kind == "vote"])
 

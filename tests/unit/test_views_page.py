@@ -9,7 +9,7 @@ from tests.unit import snapshot
 from tests.unit.result_maker import results
 from votesync_cli.result import Part, Quote, Table
 from votesync_cli.views.page import BAR, text, words
-from votesync_cli.votes.text import list_text, spoken
+from votesync_cli.votes.text import list_text, spelled_out
 
 RESULTS = results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")
@@ -79,7 +79,7 @@ def test_a_pipe_gets_unwrapped_lines():
     ],
 )
 def test_symbols_become_speakable_words(written, read):
-    assert spoken(written) == read
+    assert spelled_out(written) == read
 
 
 @pytest.mark.parametrize(

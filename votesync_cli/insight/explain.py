@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced
+from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced, turns_text
 from votesync_cli.jsonlines import pick
 from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.votes.blocks import Block, FileRound
@@ -170,11 +170,12 @@ def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep
     yield from (ExplainedStep(grant.t, "granted", grant.node, past(grant) or "") for grant in trace.grants)
     yield from (ExplainedStep(stall.t, "stalled", stall.node, phrase(stall)) for stall in trace.timeouts)
     for held in holds(trace):
+        wrote = f"node {held.writer} wrote {turns_text(held.turn, held.upto)}"
         if held.stale is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
-            yield ExplainedStep(held.stale.t, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text} {harmless}")
+            yield ExplainedStep(held.stale.t, "wrote", held.writer, f"{wrote} {harmless}")
         elif held.sure or held == hold:
-            yield ExplainedStep(held.end, "wrote", held.writer, f"node {held.writer} wrote {held.turns_text}", held.sure)
+            yield ExplainedStep(held.end, "wrote", held.writer, wrote, held.sure)
     yield from (ExplainedStep(report.t, "written", report.node, past(report) or "") for report in trace.written[:1])
 
 

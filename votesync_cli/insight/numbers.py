@@ -57,28 +57,19 @@ class Grid(NamedTuple):
         """The start of a part."""
         return self.start + part * self.width
 
+    def split(self, values: Iterable[tuple[int, int]]) -> list[list[int]]:
+        """The values of (time, value) that belong to each part."""
+        parts: list[list[int]] = [[] for _ in range(self.parts)]
+        for t, value in values:
+            parts[self.at(t)].append(value)
+        return parts
+
 
 def time_grid(start: int, end: int, most: int = PARTS) -> Grid:
     """Divide the time from `start` to `end` into at most `most` parts of a round width."""
     span = max(1, end - start)
     width = next(width for width in round_numbers() if span // width < most)
     return Grid(start, width, span // width + 1)
-
-
-def sums(cut: Grid, values: Iterable[tuple[int, int]]) -> list[int]:
-    """Sum the amounts of (time, amount) in each part."""
-    out = [0] * cut.parts
-    for t, amount in values:
-        out[cut.at(t)] += amount
-    return out
-
-
-def spreads(cut: Grid, values: Iterable[tuple[int, int]]) -> list[Spread | None]:
-    """The distribution of the values of (time, value) in each part."""
-    parts: list[list[int]] = [[] for _ in range(cut.parts)]
-    for t, value in values:
-        parts[cut.at(t)].append(value)
-    return [spread(part) for part in parts]
 
 
 class Bucket(NamedTuple):

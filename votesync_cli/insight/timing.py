@@ -83,11 +83,6 @@ class Held(NamedTuple):
         """Set if it wrote with a superseded permission, which is harmless: the same bytes at the same place."""
         return self.done if self.done is not None and self.done.t > self.end + LATE else None
 
-    @property
-    def turns_text(self) -> str:
-        """`turn 3`, `turns 3 to 5`."""
-        return turns_text(self.turn, self.upto)
-
 
 def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
     """Group events that follow each other within `gap` microseconds."""
@@ -167,15 +162,6 @@ def _counted(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
 # --- the permission to write ---
 
 
-class _Run(NamedTuple):
-    """Consecutive turns of one writer, and the event that reports them as written."""
-
-    turn: int
-    upto: int
-    writer: int
-    done: Turn | None
-
-
 def holds(trace: RoundTrace) -> list[Held]:
     """Who held the permission when, grant by grant."""
     return [held for grant in trace.grants for held in holds_under(trace, grant)]
@@ -202,21 +188,22 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
         else:
             break  # not known to be written
         end = max(at, end)
-        chain.append(Held(run.turn, run.upto, run.writer, giver, at, end, grant, run.done))
+        chain.append(run._replace(giver=giver, start=at, end=end))
         if stalled:
             break
         at, giver = end, run.writer
     return chain
 
 
-def _runs(trace: RoundTrace, grant: Grant) -> list[_Run]:
+def _runs(trace: RoundTrace, grant: Grant) -> list[Held]:
+    """The consecutive turns of each writer, and the event that reports them as written, before their times are known."""
     lines = (line for line in trace.turns if line.term == grant.term and line.attempt == grant.attempt and line.turns)
     done = {(max(line.numbers), line.node): line for line in lines}
     runs = []
     for writer, group in groupby(enumerate(grant.writers, grant.turn), key=lambda item: item[1]):
         numbers = [number for number, _ in group]
         first, last = numbers[0], numbers[-1]
-        runs.append(_Run(first, last, writer, done.get((last, writer), done.get((first, writer)))))
+        runs.append(Held(first, last, writer, grant.node, 0, 0, grant, done.get((last, writer), done.get((first, writer)))))
     return runs
 
 

@@ -26,9 +26,7 @@ class Hub:
 
     def __init__(self, chronicle: Chronicle) -> None:
         self.chronicle = chronicle
-        self.proof: dict[str, Any] | None = None
-        self.lesson: dict[str, Any] | None = None
-        self.violations: list[list[Any]] = []
+        self.latest: dict[str, Any] = {"violations": [], "proof": None, "lesson": None}  # what a new viewer gets, too
         self._loop: asyncio.AbstractEventLoop | None = None  # that of the viewers, once there is one
         self._viewers: set[asyncio.Queue[str | None]] = set()
 
@@ -48,17 +46,15 @@ class Hub:
 
     def on_verdict(self, rows: Sequence[Mapping[str, Any]]) -> None:
         """The file was checked."""
-        self.proof = proof(rows)
-        self._call(event("proof", self.proof))
+        self.publish("proof", proof(rows))
         broken = [row for row in rows if row.get("status") == "FAIL"]
-        if broken or self.violations:
-            self.violations = [self._violation(row) for row in broken]
-            self._call(event("violations", self.violations))
+        if broken or self.latest["violations"]:
+            self.publish("violations", [self._violation(row) for row in broken])
 
-    def on_lesson(self, shown: dict[str, Any] | None) -> None:
-        """A lesson went on, or ended."""
-        self.lesson = shown
-        self._call(event("lesson", shown))
+    def publish(self, name: str, content: Any) -> None:
+        """Replace one of the `latest` things."""
+        self.latest[name] = content
+        self._call(event(name, content))
 
     def _violation(self, row: Mapping[str, Any]) -> list[Any]:
         """A broken rule, at the round that its counterexample names, or now."""
@@ -96,7 +92,7 @@ class Hub:
             rows = [row for row in list(self.chronicle.rows) if row[0] > after]
             yield event("rounds", {"rows": rows, "end": self.chronicle.end}, rows[-1][0] if rows else after)
             yield event("between", {"between": self.chronicle.between, "end": self.chronicle.end})
-            yield event("violations", self.violations) + event("proof", self.proof) + event("lesson", self.lesson)
+            yield "".join(event(name, content) for name, content in self.latest.items())
             while True:
                 try:
                     text = await asyncio.wait_for(own.get(), SILENCE)

@@ -8,6 +8,7 @@ import os
 import secrets
 import socket
 import sys
+import threading
 import time
 import webbrowser
 from collections.abc import Callable, Iterator
@@ -25,7 +26,7 @@ from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import compose_file, open_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
-from votesync_cli.insight.timeline.diagram import DiagramLane, Timeline
+from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.insight.timeline.page import run_data
 from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command, orders
@@ -35,7 +36,7 @@ from votesync_cli.live.hub import Hub
 from votesync_cli.live.lesson import Lesson, offered
 from votesync_cli.live.server import Doings, LiveHandlers, page_app
 from votesync_cli.live.text import SharedText
-from votesync_cli.live.watch import FileChecker, VoteWatcher
+from votesync_cli.live.watch import VoteWatcher, keep_checking
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import from_here
 from votesync_cli.project.services import ComposeProject
@@ -112,18 +113,15 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
     _start(common)
     with open_project(common) as (engine, project):
         running_nodes(engine, project)
-        chronicle = Chronicle(SharedText(project.output).between, [node.id for node in project.nodes])
-        hub = Hub(chronicle)
-        votes, proof = VoteWatcher(engine, project, chronicle, hub.on_news), FileChecker(common, project, hub.on_verdict)
-        lesson = Lesson(common, lambda: orders.standing(common), hub.on_lesson)
+        hub = Hub(Chronicle(SharedText(project.output).between, [node.id for node in project.nodes]))
+        votes, lesson = VoteWatcher(engine, project, hub), Lesson(common, partial(hub.publish, "lesson"))
         doings = Doings(partial(orders.run_order, common), partial(_write, common, votes), lesson.order)
-        for thread in (votes, proof):
-            thread.start()
+        votes.start()
+        threading.Thread(target=keep_checking, args=(common, project, hub, votes.is_over), name="proof", daemon=True).start()
         try:
             yield page_app(guard, partial(_page, project, engine, hub), LiveHandlers(guard, hub, doings, invitation)), hub.close
         finally:
             votes.is_over.set()
-            proof.is_over.set()
 
 
 def _start(common: Common) -> None:
@@ -154,15 +152,15 @@ def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[
 
 
 def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
-    chronicle, lanes = hub.chronicle, [DiagramLane("node", str(node.id)) for node in project.nodes]
+    chronicle, lanes = hub.chronicle, [f"node {node.id}" for node in project.nodes]
     empty = Timeline(lanes, len(lanes), began=chronicle.picture.began or time.time())
     data = run_data(empty, project.name) | {
         "path": str(from_here(project.output)),
         "end": chronicle.end,
         "rounds": list(chronicle.rows),
         "between": chronicle.between,
-        "violations": hub.violations,
-        "proof": hub.proof,
+        "violations": hub.latest["violations"],
+        "proof": hub.latest["proof"],
         "live": {"lessons": offered(), "engine": engine.name, "isForeign": project.links is not None},
     }
     return page_with(data)

@@ -7,7 +7,6 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -20,7 +19,7 @@ from votesync_cli.engines.context import whole_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command
-from votesync_cli.live.chronicle import Chronicle, News
+from votesync_cli.live.hub import Hub
 from votesync_cli.live.text import SharedText
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
@@ -39,9 +38,9 @@ LEAST = 3.0  # but not sooner than after so many seconds
 class VoteWatcher(threading.Thread):
     """Follows the vote logs until `is_over`, and hands over what is new."""
 
-    def __init__(self, engine: Engine, project: ComposeProject, chronicle: Chronicle, tell: Callable[[News], None]) -> None:
+    def __init__(self, engine: Engine, project: ComposeProject, hub: Hub) -> None:
         super().__init__(name="votes", daemon=True)
-        self._engine, self._project, self._chronicle, self._tell = engine, project, chronicle, tell
+        self._engine, self._project, self._hub, self._chronicle = engine, project, hub, hub.chronicle
         self._text = SharedText(project.output)
         self._deeds = -1  # bytes of the record of what was done by hand
         self.is_over = threading.Event()
@@ -65,7 +64,7 @@ class VoteWatcher(threading.Thread):
             self._read_deeds()
             if self._project.links is not None:
                 self._chronicle.wrote(self._text.closed(), now_mono())
-            self._tell(self._chronicle.take(time.monotonic()))
+            self._hub.on_news(self._chronicle.take(time.monotonic()))
 
     def _read_past(self, name: str, reader: LogReader, until: float) -> None:
         """Elections, faults and deaths before the first round that is shown: they may still be in effect."""
@@ -95,27 +94,19 @@ class VoteWatcher(threading.Thread):
                 self._chronicle.did(deeds_of(path.read_bytes().splitlines()))
 
 
-class FileChecker(threading.Thread):
-    """Checks the file again whenever it has changed, until `is_over`: in a process of its own, to keep the page smooth."""
-
-    def __init__(self, common: Common, project: ComposeProject, tell: Callable[[Sequence[Mapping[str, Any]]], None]) -> None:
-        super().__init__(name="proof", daemon=True)
-        self._common, self._project, self._tell = common, project, tell
-        self.is_over = threading.Event()
-
-    def run(self) -> None:
-        """Hand over the rows of each verdict."""
-        checked = (0, 0)
-        while not self.is_over.wait(0.5):
-            output = self._project.output
-            state = (output.stat().st_size, output.stat().st_mtime_ns) if output.exists() else (0, 0)
-            if state == checked or not (state[0] or checked[0]):
-                continue
-            began, checked = _effort(), state
-            done = command.run_verb(self._common, ["verify", "--json"], nice=2 * NICE)
-            if rows := list(json_objects(done.stdout.splitlines())):
-                self._tell(rows)
-            self.is_over.wait(max(LEAST, AGAIN * (_effort() - began)))
+def keep_checking(common: Common, project: ComposeProject, hub: Hub, is_over: threading.Event) -> None:
+    """Check the file again whenever it has changed, until `is_over`: in a process of its own, to keep the page smooth."""
+    checked = (0, 0)
+    while not is_over.wait(0.5):
+        output = project.output
+        state = (output.stat().st_size, output.stat().st_mtime_ns) if output.exists() else (0, 0)
+        if state == checked or not (state[0] or checked[0]):
+            continue
+        began, checked = _effort(), state
+        done = command.run_verb(common, ["verify", "--json"], nice=2 * NICE)
+        if rows := list(json_objects(done.stdout.splitlines())):
+            hub.on_verdict(rows)
+        is_over.wait(max(LEAST, AGAIN * (_effort() - began)))
 
 
 def _effort() -> float:

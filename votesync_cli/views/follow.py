@@ -14,7 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
@@ -24,26 +24,14 @@ from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 
+if TYPE_CHECKING:  # --json does without rich
+    from votesync_cli.views.tail import TailTable
+
 REDRAW = 0.1  # seconds between two looks at what has come
 SETTLED = 0.5  # seconds without a line after which the past is over
 QUIET = 1.5  # seconds without a line after which there may be a reason for it
 MOST_BETWEEN = 1000  # happenings of the past that are kept
 SAY_AGAIN = 10.0  # seconds after which a sampled table says again that it is one
-
-
-class TailOutput(Protocol):
-    """Where items go."""
-
-    def items(self, items: Sequence[Item]) -> None:
-        """Print them.
-
-        Raises: BrokenPipeError.
-        """
-        ...
-
-    def sampled(self, sampler: Sampler) -> None:
-        """Say that the share of rounds that are shown has changed."""
-        ...
 
 
 class JsonOutput:
@@ -103,7 +91,7 @@ class Show:
 
     stream: VoteStream
     selection: Selection
-    output: TailOutput
+    output: TailTable | JsonOutput
     past: LastRounds
     began: float = field(default_factory=time.time)
     is_empty: bool = True

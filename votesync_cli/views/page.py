@@ -17,7 +17,7 @@ from rich.text import Text
 from votesync_cli.common import Common
 from votesync_cli.result import File, Part, Quote, Table
 from votesync_cli.views.terminal import WHOLE, console, print_lines
-from votesync_cli.votes.text import BARS, spoken
+from votesync_cli.votes.text import BARS, spelled_out
 
 BAR, LEAST_BAR = 40, 6  # columns of the longest bar, and where there is little room
 LEAST_TEXT = 24  # columns that a last column of sentences needs to be readable
@@ -40,10 +40,10 @@ def show_result(result: Any, look: Common, stream: TextIO | None = None) -> None
         sentences = view.spoken(result) if view else words(result.page)
         print_lines(paper, (part for line in sentences for part in folded(line, paper.width)))
     else:
-        print_lines(paper, view.lines(result, paper) if view else lines(result.page, paper))
+        print_lines(paper, view.lines(result, paper) if view else page_lines(result.page, paper))
 
 
-def lines(page: Iterable[Part], paper: Console) -> Iterator[str]:
+def page_lines(page: Iterable[Part], paper: Console) -> Iterator[str]:
     """The page in the available width; nothing is truncated."""
     for part in page:
         if isinstance(part, str):
@@ -63,7 +63,7 @@ def lines(page: Iterable[Part], paper: Console) -> Iterator[str]:
 
 def text(page: Iterable[Part], width: int = WHOLE) -> str:
     """The page without colours, as in a pipe or a file: each line is as long as it needs to be."""
-    return "".join(f"{line}\n" for line in lines(page, Console(file=io.StringIO(), width=width, color_system=None)))
+    return "".join(f"{line}\n" for line in page_lines(page, Console(file=io.StringIO(), width=width, color_system=None)))
 
 
 def folded(line: str, width: int, indent: str = "") -> list[str]:
@@ -127,10 +127,10 @@ def words(page: Iterable[Part]) -> Iterator[str]:
         elif isinstance(part, Quote):
             yield from (f"{place}: {line}" for place, line in part.lines)
         else:
-            yield from (spoken(line.strip(BARS + " ")) for line in part.split("\n") if line.strip())
+            yield from (spelled_out(line.strip(BARS + " ")) for line in part.split("\n") if line.strip())
 
 
 def row_in_words(columns: tuple[str, ...], row: tuple[str, ...]) -> str:
     """`node 0: role leader; term 3`: each cell after the name of its column; empty cells are omitted."""
     labelled = [f"{name} {cell}".strip() for name, cell in zip(columns, row, strict=True) if cell not in {"", "-"}]
-    return spoken(": ".join(filter(None, ["".join(labelled[:1]), "; ".join(labelled[1:])])))
+    return spelled_out(": ".join(filter(None, ["".join(labelled[:1]), "; ".join(labelled[1:])])))

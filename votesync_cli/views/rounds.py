@@ -15,7 +15,7 @@ from votesync_cli.result import plural
 from votesync_cli.views.terminal import WHOLE
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import KINDS, RoundView, VoteView
-from votesync_cli.votes.text import clock, count, duration, nodes_text, spoken
+from votesync_cli.votes.text import clock, count, duration, nodes_text, spelled_out
 from votesync_cli.votes.wording import fold, mood, sentence
 
 MARKS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
@@ -209,11 +209,11 @@ class Sentences:
         """A round: who proposed what, who voted how, who wrote it."""
         term = "" if view.term is None else f", term {view.term}"
         summary = "; ".join([*_proposed(view), *_written(view), *endings(view)])
-        return [(spoken(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
+        return [(spelled_out(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
 
     def happenings(self, items: Sequence[Happening]) -> list[Styled]:
         """The events between two rounds."""
-        return [(f"{clock(one.happening.ts, self._zone)[:8]} {spoken(sentence(one))}", "") for one in fold(items)]
+        return [(f"{clock(one.happening.ts, self._zone)[:8]} {spelled_out(sentence(one))}", "") for one in fold(items)]
 
     def sampled(self, rate: float, every: int) -> str:
         """The note that not every round is shown."""

@@ -12,13 +12,12 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, DiagramLane, Mark, Timeline
+from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.views.page import folded
 from votesync_cli.views.terminal import WHOLE, painted
 from votesync_cli.votes.events import Election, Grant, Vote
-from votesync_cli.votes.text import duration, list_text
-from votesync_cli.votes.text import spoken as in_words
+from votesync_cli.votes.text import duration, list_text, spelled_out
 
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_written  ★_leads  ✗_trouble  ╎_fault"
 LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn
@@ -54,18 +53,18 @@ class DiagramItem(NamedTuple):
 
 def lines(picture: Timeline, paper: Console) -> Iterator[str]:
     """The whole diagram, its legend and the names of its lanes first."""
-    drawing = Drawing(picture, paper.width)
+    drawing = TextDiagram(picture, paper.width)
     return (painted(paper, line) for line in chain(drawing.head, (row.line for row in drawing.rows())))
 
 
 def spoken(picture: Timeline) -> Iterator[str]:
     """The events in words, one per line."""
-    yield from map(in_words, picture.notes)
+    yield from map(spelled_out, picture.notes)
     for item in items(picture):
-        lane = str(picture.lanes[item.lane]) if item.lane >= 0 else "violation of"
+        lane = picture.lanes[item.lane] if item.lane >= 0 else "violation of"
         who = "" if item.text.startswith(f"{lane} ") else f"{lane}: "
         about = f", round {item.round}" if item.round is not None else ""
-        yield in_words(f"at {item.t / 1e6:.4f} s{about}: {who}{item.text}")
+        yield spelled_out(f"at {item.t / 1e6:.4f} s{about}: {who}{item.text}")
 
 
 # --- what there is to say ---
@@ -133,7 +132,7 @@ def _of_bar(bar: Bar, giver: int | None) -> DiagramItem:
 # --- drawing ---
 
 
-class Drawing:
+class TextDiagram:
     """The diagram on `width` columns."""
 
     def __init__(self, picture: Timeline, width: int = WHOLE) -> None:
@@ -161,10 +160,11 @@ class Drawing:
             for text in more:
                 yield DiagramRow(f"{'':{LEFT}}{''.join(self._bare(item.t, state))} {text}"[: self._width])
 
-    def _name(self, lane: DiagramLane) -> str:
-        if self._cell > len(str(lane)):
-            return str(lane)
-        return lane.kind[0] + lane.name if self._cell > 2 or len(lane.name) > 1 else lane.name
+    def _name(self, lane: str) -> str:
+        if self._cell > len(lane):
+            return lane
+        name = lane.partition(" ")[2]
+        return lane[0] + name if self._cell > 2 or len(name) > 1 else name
 
     def _bare(self, t: int, state: Lanes) -> list[str]:
         """The columns where nothing happens but what goes on."""

@@ -27,11 +27,11 @@ NUMBERS = frozenset({"node", "term", "missed", "queue", "lag"})
 
 def lines(board: Board, paper: Console, height: int = HEIGHT, zone: tzinfo | None = None) -> list[str]:
     """The picture, with as many rounds and events as there is room for, the newest first."""
-    above = list(page.lines(_summary(board), paper))
+    above = list(page.page_lines(_summary(board), paper))
     table = RoundTable([node.node for node in board.nodes], min(paper.width, WIDEST), zone)
     rows = [table.row(view)[0][0] for view in reversed(board.rounds)]
     rounds = ["", *table.header(), *(painted(paper, row) for row in rows)] if rows else []
-    happened = ["", *page.lines(event_lines(board, zone), paper)]
+    happened = ["", *page.page_lines(event_lines(board, zone), paper)]
     room = max(6, height - len(above))
     rounds = rounds[: max(room // 2, room - len(happened))]
     return [*above, *rounds, *happened[: room - len(rounds)]]

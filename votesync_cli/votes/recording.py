@@ -38,7 +38,6 @@ class Sent:
     outcome: str = ""
     answered: int | None = None
     round: int | None = None
-    offset: int | None = None
     code: str = ""
 
     @property
@@ -179,7 +178,7 @@ def _note_message(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sen
             message = sent.get((session, seq))
             if message is not None and message.outcome != "ok":
                 message.outcome, message.answered, message.code = outcome, t, str(event.get("code") or "")
-                message.round, message.offset = _whole(event.get("round")), _whole(event.get("offset"))
+                message.round = _whole(event.get("round"))
         case _:
             return False
     return True
@@ -208,8 +207,7 @@ class Deed(NamedTuple):
 
     def at(self, base: int | None) -> int:
         """Its time on the axis that starts at `base`."""
-        wall = int(self.ts * 1e6) - base if base is not None else self.t
-        return self.t if abs(wall - self.t) < SAME_CLOCK else wall
+        return self.t + onto_axis(int(self.ts * 1e6) - self.t, base)
 
 
 def deeds_of(lines: Iterable[bytes]) -> list[Deed]:

@@ -21,6 +21,11 @@ def duration(us: int | None) -> str:
     return f"{value:.{2 if value < 9.995 else 1 if value < 99.95 else 0}f}{unit}"
 
 
+def round_duration(us: int) -> str:
+    """One of `round_numbers` as a duration: `200ms`, `2s`."""
+    return duration(us).replace(".00", "").replace(".0", "")
+
+
 def clock(ts: float, zone: tzinfo | None = None) -> str:
     """The time of day of Unix seconds, with milliseconds; local where no zone is given."""
     return datetime.fromtimestamp(ts, zone).strftime("%H:%M:%S.%f")[:-3]
@@ -81,7 +86,7 @@ _READ = (
 )
 
 
-def spoken(text: str) -> str:
+def spelled_out(text: str) -> str:
     """Spell out units and symbols. Do not use it on quotations."""
     text = _AMOUNT.sub(_amount, text)
     for sign, words in _READ:

@@ -8,7 +8,7 @@ from itertools import pairwise
 from math import log
 from typing import NamedTuple
 
-from votesync_cli.votes.text import round_numbers
+from votesync_cli.votes.text import round_duration, round_numbers
 
 LEFT, RIGHT, BOTTOM, ROW = 64, 16, 38, 15  # pixels around the axes, and of a row of text above them
 LETTER = 6.4  # pixels per letter, roughly
@@ -47,12 +47,7 @@ def durations(values: Iterable[int], most: int) -> Scale:
         if number > ordered[-1]:
             break
     shown = ticks if len(ticks) <= most else [tick for tick in ticks if str(tick).startswith("1")]
-    return Scale(ticks[0], ticks[-1], {tick: _short(tick) for tick in shown}, is_log=True)
-
-
-def _short(us: int) -> str:
-    size, unit = next((size, unit) for size, unit in ((1_000_000, "s"), (1000, "ms"), (1, "µs")) if us >= size)
-    return f"{us // size}{unit}"
+    return Scale(ticks[0], ticks[-1], {tick: round_duration(tick) for tick in shown}, is_log=True)
 
 
 def rows(names: Sequence[str]) -> Scale:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, spreads, sums, time_grid
+from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, time_grid
 from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
 from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, stretches
 from votesync_cli.insight.report.moments import Highlight, draw_highlights, find_highlights
@@ -124,7 +124,7 @@ def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunR
     """Compose the report."""
     recording, deeds, people, verdict, violations, order = material
     seen = votes(recording)
-    busy = _busy(seen, people) or (recording.events[0].t if recording.events else 0,) * 2
+    busy = _busy(seen, people or Clients()) or (recording.events[0].t if recording.events else 0,) * 2
     zero, end = _shown(recording, busy)
     highlights = find_highlights(seen.rounds, recording, violations)
     base = recording.base
@@ -141,7 +141,7 @@ def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunR
         began=(base + zero) / 1e6 if base is not None else None,
         policy=_policy(recording),
         busy=(busy[0] - zero, busy[1] - zero),
-        curves=_curves(seen, people, time_grid(0, end - zero, _parts(seen, people)), zero),
+        curves=_curves(seen, people or Clients(), zero, end),
         wait=spread(ordered),
         classes=histogram(ordered),
         quorum=spread(r.quorum_us for r in seen.rounds if r.quorum_us is not None),
@@ -194,27 +194,19 @@ def _shown(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
     return min(busy[0], max(first, busy[0] - room)), max(busy[1], min(last, busy[1] + room))
 
 
-def _parts(seen: VoteStats, people: Clients | None) -> int:
-    """The resolution of the curves. With less than about three rounds per part they would look like combs."""
-    ended = len(seen.rounds) or (len(people.acks) if people is not None else 0)
-    return max(10, min(PARTS, ended // 3))
-
-
-def _curves(seen: VoteStats, people: Clients | None, cut: Grid, zero: int) -> Curves:
-    out = Curves(cut)
-    done = [round_ for round_ in seen.rounds if round_.state in ("written", "decided")]
-    if done:
-        out.rate_of = "written, according to the vote logs"
-        many = sums(cut, ((round_.end - zero, round_.messages) for round_ in done))
-        out.took = spreads(cut, ((round_.end - zero, round_.took) for round_ in done))
-    elif people is not None and people.acks:
+def _curves(seen: VoteStats, people: Clients, zero: int, end: int) -> Curves:
+    # With less than about three rounds per part, the curves would look like combs.
+    cut = time_grid(zero, end, max(10, min(PARTS, (len(seen.rounds) or len(people.acks)) // 3)))
+    out = Curves(cut._replace(start=0))
+    if people.acks:
+        waits = cut.split(zip(people.acks, people.waits, strict=True))
         out.rate_of = "acknowledged, according to the clients' histories"
-        many = sums(cut, ((ack - zero, 1) for ack in people.acks))
-    else:
-        return out
-    out.rate = [amount / cut.width * 1e6 for amount in many]
-    if people is not None and people.acks:
-        out.waits = spreads(cut, ((ack - zero, wait) for ack, wait in zip(people.acks, people.waits, strict=True)))
+        out.rate = [len(part) / cut.width * 1e6 for part in waits]
+        out.waits = list(map(spread, waits))
+    if done := [round_ for round_ in seen.rounds if round_.state in ("written", "decided")]:
+        out.rate_of = "written, according to the vote logs"
+        out.rate = [sum(part) / cut.width * 1e6 for part in cut.split((round_.end, round_.messages) for round_ in done)]
+        out.took = list(map(spread, cut.split((round_.end, round_.took) for round_ in done)))
     return out
 
 

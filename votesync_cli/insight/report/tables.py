@@ -19,7 +19,7 @@ from votesync_cli.result import Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.votes.recording import session_key
-from votesync_cli.votes.text import duration
+from votesync_cli.votes.text import duration, round_duration
 
 EVENTS, CLIENTS, REIGNS, MOMENTS = 200, 40, 60, 60  # rows of these tables, at most
 
@@ -97,15 +97,10 @@ def _size(model: RunReport) -> Iterator[Fact]:
     yield Fact("file", f"{verdict.size:,} bytes" if verdict is not None else "")
 
 
-def even(us: int) -> str:
-    """A round duration: `200ms`, `2s`."""
-    return duration(us).replace(".00", "").replace(".0", "")
-
-
 def _speed(model: RunReport) -> Iterator[Fact]:
     yield Fact("throughput", f"{model.rate:,.1f} messages/s" if model.rate else "", "average over the active time")
     if model.curves.rate:
-        width = even(model.curves.cut.width)
+        width = round_duration(model.curves.cut.width)
         yield Fact("peak", f"{max(model.curves.rate):,.1f} messages/s", f"within {width}; {model.curves.rate_of}")
     yield from _latency("client latency", model.wait, "from the first attempt to the acknowledgement")
     yield from _latency("vote", model.quorum, "from the proposal to the majority")

@@ -6,9 +6,9 @@ Each node and each client session has a lane. Messages are not logged, so arrows
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from node_runtime.net.faults import INNER_KINDS
 from votesync_cli.insight.timing import Cast, Held, Spell, casts, holds_under, proposed_at, spell_of
@@ -33,16 +33,6 @@ STATES = frozenset({"down", "paused"})  # of a node; all other kinds of bands ar
 STALE = "wrote with a stale permission: the same bytes in the same place, no harm done"
 ARROWS = ("ballot", "vote", "late", "refusal", "grant", "pass", "written", "asks", "elects", "leads", "send", "ack")
 _ANSWERS = {"ok": "is acknowledged", "fail": "is rejected", "unknown": "ends without an answer"}
-
-
-class DiagramLane(NamedTuple):
-    """The line of a node or a client session."""
-
-    kind: Literal["node", "client"]
-    name: str
-
-    def __str__(self) -> str:
-        return f"{self.kind} {self.name}"
 
 
 class Mark(NamedTuple):
@@ -114,9 +104,9 @@ class Violation(NamedTuple):
 
 @dataclass(slots=True)
 class Timeline:
-    """The diagram. The first `nodes` lanes belong to nodes. `notes` are caveats."""
+    """The diagram. `lanes` are names: `nodes` like `node 0`, then those like `client 7`. `notes` are caveats."""
 
-    lanes: list[DiagramLane] = field(default_factory=list)
+    lanes: list[str] = field(default_factory=list)
     nodes: int = 0
     zero: int = 0
     began: float = 0.0
@@ -136,10 +126,13 @@ class Timeline:
         ends = [self.marks[-1].t if self.marks else 0, *(arrow.arrives for arrow in self.arrows), *(b.end for b in self.bars)]
         return max(ends)
 
+    def lanes_of(self, nodes: Iterable[int]) -> tuple[int, ...]:
+        """The numbers of the lanes of these nodes."""
+        return tuple(self.lanes.index(f"node {node}") for node in nodes)
+
     def to_json(self) -> Iterator[dict[str, Any]]:
         """One object per element, in the order of time."""
-        names = list(map(str, self.lanes))
-        yield {"lanes": names, "nodes": self.nodes, "began": self.began, "end_us": self.end, "notes": self.notes}
+        yield {"lanes": self.lanes, "nodes": self.nodes, "began": self.began, "end_us": self.end, "notes": self.notes}
         rows: list[tuple[int, str, Mark | Arrow | Bar | Band | Violation]] = [
             *((mark.t, "event", mark) for mark in self.marks),
             *((arrow.t, "arrow", arrow) for arrow in self.arrows),
@@ -149,7 +142,7 @@ class Timeline:
         ]
         for _, what, item in sorted(rows, key=lambda row: row[0]):
             shown = {name: value for name, value in item._asdict().items() if name not in ("event", "stale")}
-            yield {"is": what, **shown, **{name: names[shown[name]] for name in ("lane", "to") if name in shown}}
+            yield {"is": what, **shown, **{name: self.lanes[shown[name]] for name in ("lane", "to") if name in shown}}
 
 
 class DiagramScope(NamedTuple):
@@ -167,26 +160,26 @@ class DiagramScope(NamedTuple):
 EVERYTHING = DiagramScope()
 
 
-def draw_timeline(recording: Recording, choice: DiagramScope = EVERYTHING) -> Timeline:
+def draw_timeline(recording: Recording, scope: DiagramScope = EVERYTHING) -> Timeline:
     """Draw a diagram."""
-    traces = {index: trace for index, trace in sorted(recording.traces.items()) if choice.has(index)}
-    start, end = _window(recording, traces, choice)
-    out = _Drawing(recording, choice, start, end).draw(traces)
+    traces = {index: trace for index, trace in sorted(recording.traces.items()) if scope.has(index)}
+    start, end = _window(recording, traces, scope)
+    out = _DiagramBuilder(recording, scope, start, end).draw(traces)
     out.notes += recording.clock_notes
     return out
 
 
 def live_picture(recording: Recording, traces: Mapping[int, RoundTrace], zero: int, end: int) -> Timeline:
     """Some rounds of a run that goes on, and all that happened between the rounds from `zero` to `end`."""
-    return _Drawing(recording, EVERYTHING, zero, end).draw(traces)
+    return _DiagramBuilder(recording, EVERYTHING, zero, end).draw(traces)
 
 
 def noticed_bands(picture: Timeline) -> list[Band]:
     """The bands. An idle node logs nothing, so here it is down only from when another node lost it, if that is logged."""
-    lost = [(str(mark.event.peer), mark.t) for mark in picture.marks if isinstance(mark.event, PeerDown)]
+    lost = [(f"node {mark.event.peer}", mark.t) for mark in picture.marks if isinstance(mark.event, PeerDown)]
 
     def noticed(band: Band) -> Band:
-        times = (t for peer, t in lost if peer == picture.lanes[band.lane].name and band.start <= t <= band.end)
+        times = (t for peer, t in lost if peer == picture.lanes[band.lane] and band.start <= t <= band.end)
         return band._replace(start=min(times, default=band.start))
 
     return [noticed(band) if band.kind == "down" else band for band in picture.bands]
@@ -198,29 +191,29 @@ def whole_bands(recording: Recording) -> list[Band]:
     return [band._replace(start=band.start + picture.zero, end=band.end + picture.zero) for band in noticed_bands(picture)]
 
 
-def _window(recording: Recording, traces: Mapping[int, RoundTrace], choice: DiagramScope) -> tuple[int, int]:
+def _window(recording: Recording, traces: Mapping[int, RoundTrace], scope: DiagramScope) -> tuple[int, int]:
     """The time to draw; chosen rounds limit it."""
     times = [event.t for event in (*recording.events[:1], *recording.events[-1:])]
-    if choice.clients and choice[:2] == (None, None):
+    if scope.clients and scope[:2] == (None, None):
         times += [t for sent in recording.sent.values() for t in (sent.invoked, sent.answered or sent.invoked)]
     start, end = min(times, default=0), max(times, default=0)
     spells = [spell for trace in traces.values() if (spell := spell_of(trace)) is not None]
-    if spells and choice.first is not None:
+    if spells and scope.first is not None:
         start = max(start, min(spell.start for spell in spells))
-    if spells and choice.last is not None:
+    if spells and scope.last is not None:
         end = min(end, max(spell.end for spell in spells))
-    sends = [sent.invoked for sent in recording.sent.values() if sent.round in traces] if choice.clients else []
+    sends = [sent.invoked for sent in recording.sent.values() if sent.round in traces] if scope.clients else []
     return min([start, *sends]), end
 
 
-class _Drawing:
+class _DiagramBuilder:
     """Builds a diagram of the time from `start` to `end`. Only here do times become relative to `start`."""
 
-    def __init__(self, recording: Recording, choice: DiagramScope, start: int, end: int) -> None:
-        nodes, sessions = recording.nodes, recording.sessions if choice.clients else ()
+    def __init__(self, recording: Recording, scope: DiagramScope, start: int, end: int) -> None:
+        nodes, sessions = recording.nodes, recording.sessions if scope.clients else ()
         self._recording, self._start, self._end = recording, start, end
         self._lane = {name: number for number, name in enumerate([*nodes, *sessions])}
-        lanes = [*(DiagramLane("node", str(node)) for node in nodes), *(DiagramLane("client", session) for session in sessions)]
+        lanes = [*(f"node {node}" for node in nodes), *(f"client {session}" for session in sessions)]
         self._out = Timeline(lanes, len(nodes), start)
         self._mark: dict[int, int] = {}  # id of an event -> its mark
 

@@ -42,7 +42,6 @@ def find_moments(picture: Timeline) -> list[Moment]:
 
 def _elections(picture: Timeline) -> Iterator[Moment]:
     """One moment a term: who stood, who voted for whom, who won."""
-    lane = {name.name: number for number, name in enumerate(picture.lanes[: picture.nodes])}
     terms: dict[int, list[Event]] = {}
     for mark in picture.marks:
         if isinstance(mark.event, _OF_ELECTIONS) and not (isinstance(mark.event, events.Election) and mark.event.pre):
@@ -53,15 +52,13 @@ def _elections(picture: Timeline) -> Iterator[Moment]:
         if won is None and not stood:
             continue  # a follower that came back later
         first = min([*stood, *([won] if won else [])], key=lambda event: event.t)
-        nodes = [won] if won is not None else stood
+        lanes = picture.lanes_of(event.node for event in ([won] if won is not None else stood))
         last = (won or stood[-1]).t - picture.zero + TOGETHER  # a node that is started later follows this leader, too
         arrows = tuple(arrow for arrow in picture.arrows if arrow.arrives <= last and _term_of(arrow, picture) == term)
         losers = nodes_text(sorted(event.node for event in stood))
         text = sentence(*fold([won])) if won else f"{losers} stood for term {term}, but nobody got a majority"
         ends = [arrow.arrives for arrow in arrows] or [first.t - picture.zero]
-        yield Moment(
-            first.t - picture.zero, max(ends), "election", tuple(lane[str(event.node)] for event in nodes), term, text, arrows
-        )
+        yield Moment(first.t - picture.zero, max(ends), "election", lanes, term, text, arrows)
 
 
 def _term_of(arrow: Arrow, picture: Timeline) -> int | None:
@@ -83,7 +80,6 @@ def _states(bands: Iterable[Band]) -> Iterator[Moment]:
 
 def _others(happened: Sequence[Happening], picture: Timeline) -> Iterator[Moment]:
     """All else; what several nodes logged at about the same time is one moment."""
-    lane = {name.name: number for number, name in enumerate(picture.lanes[: picture.nodes])}
     notable = [
         event for event in happened if not isinstance(event, _OF_ELECTIONS | _ROUTINE | events.Stop) and not event.is_minor
     ]
@@ -92,7 +88,7 @@ def _others(happened: Sequence[Happening], picture: Timeline) -> Iterator[Moment
             event = folded.happening
             kind = {"start": "up", "fault": "fault", "heal": "heal"}.get(event.kind, "note")
             t, end = event.t - picture.zero, together[-1].t - picture.zero
-            yield Moment(t, end, kind, tuple(lane[str(node)] for node in folded.nodes), event.term, _caption(folded))
+            yield Moment(t, end, kind, picture.lanes_of(folded.nodes), event.term, _caption(folded))
 
 
 def _caption(folded: Folded) -> str:

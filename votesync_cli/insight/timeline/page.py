@@ -54,8 +54,7 @@ def run_data(
     every = next(step for step in round_numbers() if len(picture.rounds) <= step * MOST_ROUNDS)
     return {
         "title": title,
-        "lanes": list(map(str, picture.lanes)),
-        **pick(picture, "nodes", "began", "end", "notes"),
+        **pick(picture, "lanes", "nodes", "began", "end", "notes"),
         "proof": proof(verdict) or UNJUDGED,
         "kinds": list(ARROWS),
         "rounds": round_rows(picture, lines or {})[::every],

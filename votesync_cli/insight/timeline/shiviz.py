@@ -20,7 +20,7 @@ def shiviz(picture: Timeline) -> Iterator[str]:
     The first line is the regular expression with which ShiViz parses the rest, the second an empty delimiter.
     """
     yield f"{PARSER}\n\n"
-    hosts = [f"{lane.kind}_{lane.name}" for lane in picture.lanes]
+    hosts = [lane.replace(" ", "_", 1) for lane in picture.lanes]
     clocks: dict[int, dict[int, int]] = {}
     now: list[dict[int, int]] = [{} for _ in hosts]
     for number, causes in _in_causal_order(picture):

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from html import escape
 
 from votesync_cli.insight.timeline.axis import Axis
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, DiagramLane, Mark, Timeline
+from votesync_cli.insight.timeline.diagram import STATES, Arrow, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.votes.text import duration
 
@@ -75,7 +75,7 @@ def svg(picture: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     """Draw it. A page that includes STYLE itself does not need it `styled`."""
     times = [mark.t for mark in picture.marks] + [spell.start for spell in picture.rounds] + [bar.end for bar in picture.bars]
     axis = Axis(times, [(spell.start, spell.end) for spell in picture.rounds], LEAST, MOST)
-    drawing, length = _Drawing(picture, axis), round(LEFT + axis.length + 72)
+    drawing, length = _SvgDiagram(picture, axis), round(LEFT + axis.length + 72)
     height = TOP + LANE * len(picture.lanes) + FOOT
     size = f'width="{length}" height="{height}"'
     yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {length} {height}" role="img">\n'
@@ -121,12 +121,12 @@ def _shape(kind: str, x: float, y: int, inside: str = "") -> str:
     return f'<{name} class="{style} shape" transform="translate({x} {y})" {form}>{inside}</{name}>'
 
 
-class _Drawing:
+class _SvgDiagram:
     def __init__(self, picture: Timeline, axis: Axis) -> None:
         self._picture = picture
         self._axis = axis
         self._bottom = TOP + LANE * len(picture.lanes)
-        self._proposed = {(spell.round, DiagramLane("node", str(spell.leader))): spell.start for spell in picture.rounds}
+        self._proposed = {(spell.round, f"node {spell.leader}"): spell.start for spell in picture.rounds}
 
     def _x(self, t: int) -> float:
         return round(LEFT + self._axis.at(t), 1)
@@ -140,8 +140,7 @@ class _Drawing:
 
     def lanes(self, length: int) -> Iterator[str]:
         """The lanes with their names, and marks where idle time was shortened."""
-        lanes = self._picture.lanes
-        for lane, name in enumerate(map(str, lanes)):
+        for lane, name in enumerate(self._picture.lanes):
             yield f'<path class="lane" d="M{LEFT} {self._y(lane)}H{length - 12}"/>'
             yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
         for place, us in self._axis.breaks:

@@ -26,7 +26,7 @@ from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.views import page
 from votesync_cli.views.live.application import Application
 from votesync_cli.views.terminal import MARKS, STYLES, verbatim_console
-from votesync_cli.views.timeline import DiagramRow, Drawing
+from votesync_cli.views.timeline import DiagramRow, TextDiagram
 
 
 def coloured(line: str, marks: re.Pattern[str] = MARKS) -> Text:
@@ -40,10 +40,10 @@ def coloured(line: str, marks: re.Pattern[str] = MARKS) -> Text:
 def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]:
     """Lay out a result on `width` columns: a fixed head, and the lines that scroll."""
     if isinstance(result, Timeline):
-        drawing = Drawing(result, width)
+        drawing = TextDiagram(result, width)
         return drawing.head, list(drawing.rows())
     paper = verbatim_console(file=io.StringIO(), width=width, force_terminal=True, color_system="standard")
-    return [], [DiagramRow(line) for line in page.lines(result.page, paper)]
+    return [], [DiagramRow(line) for line in page.page_lines(result.page, paper)]
 
 
 class Keys(Static):
