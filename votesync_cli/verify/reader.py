@@ -108,7 +108,6 @@ class FileEnd:
     """How the file ends. `open_line`: the first line of an unfinished round, or 0; `torn`: an incomplete last line."""
 
     size: int
-    lines: int
     open_line: int
     torn: bytes | None = None
     torn_line: int = 0
@@ -132,10 +131,9 @@ def read_blocks(
         if cut:
             yield from scanner.take(chunk[:cut])
         if len(rest) > MAX_LINE:
-            yield from scanner.overlong(rest)
-            rest, skipped = _skip_line(stream, None if upto is None else upto - size)
+            start, (rest, skipped) = rest, _skip_line(stream, None if upto is None else upto - size)
             size += skipped
-            scanner.skipped(skipped - len(rest))
+            yield from scanner.overlong(start, len(start) + skipped - len(rest))
         if progress is not None:
             progress(size)
     yield from scanner.finish(rest, size)
@@ -277,17 +275,13 @@ class _Scanner:
         batch.bodies.append(body)
         batch.lines.append(line)
 
-    def overlong(self, start: bytes) -> Iterator[BlockBatch | Malformed]:
-        """Handle a line longer than any node writes; only its start was kept."""
+    def overlong(self, start: bytes, size: int) -> Iterator[BlockBatch | Malformed]:
+        """Handle a line of `size` bytes, longer than any node writes; only its start was kept."""
         if self._header is not None:
             yield Malformed(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
             self._header = None
         yield from self._flush()
         yield Malformed(self.line, start[:200], f"a line of more than {MAX_LINE:,} bytes, which no node writes")
-        self.offset += len(start)
-
-    def skipped(self, size: int) -> None:
-        """Continue after the overlong line."""
         self.line += 1
         self.offset += size
 
@@ -297,7 +291,6 @@ class _Scanner:
         if whole:
             yield from self.take(rest[:whole])
         torn = rest[whole:]
-        lines = self.line - (0 if torn else 1)
         if torn and not self._may_go_on(torn):
             yield Malformed(self.line, torn[:200], "not a block and not a separator")
             torn = b""
@@ -307,7 +300,7 @@ class _Scanner:
         torn_line = self.line
         if self._header is not None:
             torn, torn_line = self._header[2] + b"\n" + torn, self._header[0]
-        yield FileEnd(size, lines, self.round_line, torn or None, torn_line)
+        yield FileEnd(size, self.round_line, torn or None, torn_line)
 
     def _may_go_on(self, torn: bytes) -> bool:
         """Whether a last line without newline is the beginning of a valid one."""

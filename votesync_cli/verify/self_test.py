@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.jsonlines import pick
@@ -21,6 +21,8 @@ from votesync_cli.verify.history import event_on, read_histories
 from votesync_cli.verify.verdict import Report, Status
 
 MOST = 32 * 1024 * 1024  # bytes of a file that are copied
+Whole = TypeVar("Whole")
+Spot = TypeVar("Spot")
 
 _BLOCK = rb"(Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: .*\n)"
 _PAIR = re.compile(
@@ -30,12 +32,15 @@ _ORDER, _SESSIONS = ("order", "session-order", "no-invention"), ("session-order"
 
 
 @dataclass(frozen=True, slots=True)
-class Damage:
-    """One way to damage a file, and the rules that it may break; `make` returns None if it does not apply to the file."""
+class Damage(Generic[Whole, Spot]):
+    """One way to damage evidence, and the rules that it may break; `make` returns None if it does not apply.
+
+    `make` gets a file and a pair of its blocks, or the lines of a client's history and the place of a block's `invoke`.
+    """
 
     name: str
     breaks: tuple[str, ...]
-    make: Callable[[bytes, re.Match[bytes]], bytes | None]
+    make: Callable[[Whole, Spot], Whole | None]
 
 
 def _put(data: bytes, start: int, end: int, new: bytes) -> bytes:
@@ -77,7 +82,7 @@ def _moved(data: bytes, pair: re.Match[bytes]) -> bytes | None:
     return data[:start] + data[end:] + data[start:end] if end < len(data) else None
 
 
-DAMAGES = (
+DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
     Damage("a block is removed", _SESSIONS, lambda data, pair: _put(data, *pair.span(1), b"")),
     Damage("a block is duplicated", ("no-duplicate", "session-order"), lambda data, pair: _into(data, pair.end(1), pair[1])),
     Damage("two blocks of a round are swapped", _ORDER, _swapped),
@@ -99,15 +104,6 @@ DAMAGES = (
     Damage("a line ends in CR LF", ("framing",), lambda data, pair: _put(data, pair.end(1) - 1, pair.end(1), b"\r\n")),
     Damage("binary garbage is inserted", ("framing",), lambda data, pair: _into(data, pair.start(), b"\x00\xff\x1b[2J\n")),
 )
-
-
-@dataclass(frozen=True, slots=True)
-class HistoryDamage:
-    """One way to damage the history of the block's client; `make` gets its lines and the place of the block's `invoke`."""
-
-    name: str
-    breaks: tuple[str, ...]
-    make: Callable[[list[bytes], int], list[bytes] | None]
 
 
 def _unsent(lines: list[bytes], at: int) -> list[bytes]:
@@ -150,11 +146,11 @@ def _line(event: dict[str, Any]) -> bytes:
 
 
 HISTORY_DAMAGES = (
-    HistoryDamage("a history has an extra acknowledged message", ("no-loss",), _acknowledged_more),
-    HistoryDamage("a history has two acknowledged messages with the same number", ("no-loss",), _acknowledged_otherwise),
-    HistoryDamage("a history lacks a message", ("no-invention",), _unsent),
-    HistoryDamage("a history has a different text", ("no-invention",), _sent_otherwise),
-    HistoryDamage("a history has a premature ack", ("real-time",), _acknowledged_early),
+    Damage("a history has an extra acknowledged message", ("no-loss",), _acknowledged_more),
+    Damage("a history has two acknowledged messages with the same number", ("no-loss",), _acknowledged_otherwise),
+    Damage("a history lacks a message", ("no-invention",), _unsent),
+    Damage("a history has a different text", ("no-invention",), _sent_otherwise),
+    Damage("a history has a premature ack", ("real-time",), _acknowledged_early),
 )
 
 

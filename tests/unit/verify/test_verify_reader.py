@@ -61,7 +61,7 @@ def test_the_reader_reads_what_nodes_write(rounds):
     data = file_of(rounds)
     _, faults, end = pieces(data)
     assert not faults
-    assert end == FileEnd(len(data), data.count(b"\n"), 0, None, data.count(b"\n") + 1)
+    assert end == FileEnd(len(data), 0, None, data.count(b"\n") + 1)
     assert placed(data) == by_lines(data)
     assert ends(data) == ends_by_lines(data)
 
@@ -163,4 +163,4 @@ def test_a_large_garbage_file_has_one_error_per_chunk():
     _, faults, end = pieces(b"lorem ipsum\n" * 100_000)
     assert sum(fault.count for fault in faults) == 100_000
     assert len(faults) < 100
-    assert end.lines == 100_000
+    assert end.torn_line == 100_001
