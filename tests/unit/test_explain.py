@@ -115,6 +115,15 @@ def test_missing_histories_and_logs_are_reported():
     assert explanation.why[0].startswith("Lines 1 and 2 are block 1 of 3")
 
 
+def test_a_round_of_which_only_votes_are_logged_is_explained():
+    maker = story()
+    maker.logs[0].clear()
+    recording = maker.recording()
+    explanation = build_explanation("r2", recording, recording.traces[2], None, None)
+    assert [step.node for step in explanation.steps] == [1, 2, 3, 4]
+    assert explanation.missing[0].startswith("This round's ballot is in no log")
+
+
 def test_a_replaced_version_of_the_round_is_mentioned():
     maker = story()
     maker.say(1, "ballot", term=0, at=maker.now - 50_000, round=3, digest="other", count=1, offset=0, size=9, messages={})

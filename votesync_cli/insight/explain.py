@@ -213,7 +213,7 @@ def _between(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[E
     """Elections, lost nodes and faults that may have delayed the round."""
     if not steps:
         return
-    start, end = steps[0].t, max(step.t for step in steps if step.kind != "vote")
+    start, end = steps[0].t, max((step.t for step in steps if step.kind != "vote"), default=steps[0].t)
     for event in recording.events:
         if start <= event.t <= end and not isinstance(event, AboutRound) and (text := past(event)) is not None:
             yield ExplainedStep(event.t, "happening", event.node, text)
