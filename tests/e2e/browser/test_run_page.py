@@ -112,11 +112,11 @@ def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_pat
     page = open_page(make_page(tmp_path, maker).as_uri())
     page.keyboard.press("l")
     page.locator("#fit").click()
-    page.wait_for_function("votesync.lanes.drawn.rounds === 100")
+    page.wait_for_function("() => votesync.lanes.drawn.rounds === 100")
     assert page.evaluate("votesync.lanes.drawn.arrows") == 0
     page.locator("#number").fill("50")
     page.locator("#number").press("Enter")
-    page.wait_for_function("votesync.lanes.drawn.arrows >= 10")
+    page.wait_for_function("() => votesync.lanes.drawn.arrows >= 10")
     assert page.evaluate("document.body.dataset.round") == "50"
     assert "Round 50" in page.locator("#detail").inner_text()
     before = page.evaluate("votesync.lanes.drawn.arrows")
@@ -184,10 +184,10 @@ PLACES = """
 def test_nothing_travels_where_motion_is_unwanted(open_page, made):
     page = open_page(made.as_uri(), reduced_motion="reduce")
     go_to(page, 2, 0.3)
-    page.wait_for_function(f"{PLACES.strip()} !== ''")
+    page.wait_for_function(f"() => {PLACES.strip()} !== ''")
     first = page.evaluate(f"[{PLACES.strip()}, votesync.player.look.flying.length]")
     page.evaluate("votesync.player.ms += 30; votesync.player.ask()")
-    page.wait_for_function("Number(document.body.dataset.ms) === Math.round(votesync.player.ms)")
+    page.wait_for_function("() => Number(document.body.dataset.ms) === Math.round(votesync.player.ms)")
     second = page.evaluate(f"[{PLACES.strip()}, votesync.player.look.flying.length]")
     assert first == second
 
