@@ -12,7 +12,6 @@ const SIGNS = {
 };
 const bar = {
   box: $("bar"),
-  canvas: $("bar").querySelector("canvas"),
   x(t) {
     return 10 + ((this.width - 20) * t) / run.end;
   },
@@ -20,14 +19,7 @@ const bar = {
     return Math.max(0, Math.min(run.end, ((x - 10) / (this.width - 20)) * run.end));
   },
   size() {
-    const ratio = devicePixelRatio || 1;
-    this.width = this.box.clientWidth;
-    this.height = this.box.clientHeight;
-    this.canvas.width = this.width * ratio;
-    this.canvas.height = this.height * ratio;
-    this.pen = this.canvas.getContext("2d");
-    this.pen.setTransform(ratio, 0, 0, ratio, 0, 0);
-    this.backdrop = null;
+    Object.assign(this, fitted(this.box.querySelector("canvas")), { backdrop: null });
   },
   counted() {
     // rounds a column; numbers tell of those that were not sent to this page
@@ -57,23 +49,11 @@ const bar = {
       }
     });
     pen.globalAlpha = 1;
-    const line = (from, to, thick, color) => {
-      pen.strokeStyle = color;
-      pen.lineWidth = thick;
-      pen.lineCap = "round";
-      pen.beginPath();
-      pen.moveTo(from, base);
-      pen.lineTo(Math.max(from + 0.1, to), base);
-      pen.stroke();
-    };
+    const line = (from, to, lineWidth, strokeStyle) =>
+      stroke(pen, { strokeStyle, lineWidth, lineCap: "round" }, [from, base], [Math.max(from + 0.1, to), base]);
     line(10, this.width - 10, 3, ink.line);
     for (const band of run.bands)
-      line(
-        this.x(band.start),
-        this.x(Math.min(run.end, band.end)),
-        5,
-        band.kind === "down" || band.kind === "paused" ? ink.off : ink.fault,
-      );
+      line(this.x(band.start), this.x(Math.min(run.end, band.end)), 5, band.isState ? ink.off : ink.fault);
     pen.font = "14px system-ui, 'DejaVu Sans', sans-serif";
     pen.textAlign = "center";
     pen.textBaseline = "middle";
@@ -105,23 +85,14 @@ const nearestOnBar = (x) => {
 };
 bar.box.addEventListener("pointerdown", (event) => {
   bar.box.setPointerCapture(event.pointerId);
-  bar.isHeld = true;
   player.seek(nearestOnBar(event.offsetX)?.start ?? bar.t(event.offsetX));
 });
 bar.box.addEventListener("pointermove", (event) => {
-  if (bar.isHeld) {
+  if (bar.box.hasPointerCapture(event.pointerId)) {
     player.seek(bar.t(event.offsetX));
     return;
   }
   const near = nearestOnBar(event.offsetX);
-  tip.show(
-    [near ? first(near.text) : clockText(bar.t(event.offsetX)), ...(near ? [clockText(near.start)] : [])],
-    event.clientX,
-    event.clientY - 70,
-  );
+  tip.show([near && first(near.text), clockText(near?.start ?? bar.t(event.offsetX))], event.clientX, event.clientY - 70);
 });
-for (const name of ["pointerup", "pointercancel"])
-  bar.box.addEventListener(name, () => {
-    bar.isHeld = false;
-  });
 bar.box.addEventListener("pointerleave", () => tip.hide());

@@ -45,85 +45,65 @@ const filePanel = {
     return count;
   },
   entry(round, [line, node, session, text], isNew) {
-    const row = make("button", undefined, {
-      type: "button",
-      title: line ? `Line ${line.toLocaleString("en")}: why is it here?` : "Why is it here?",
-    });
-    const isClient = /^\d+$/.test(session);
-    const sender = isClient ? `client ${session}` : session.startsWith("send-") ? "" : session;
-    row.append(
-      make("b", node, { title: `written through node ${node}` }),
-      ...(sender ? [make("i", sender)] : []),
-      make("span", text),
+    const sender = /^\d+$/.test(session) ? `client ${session}` : session.startsWith("send-") ? "" : session,
+      isFollowed = acts.followed?.round === round.number && acts.followed.text.startsWith(text);
+    return makeButton(
+      [make("b", node, { title: `written through node ${node}` }), sender && make("i", sender), make("span", text)],
+      () => explain(round, { line, node, session, text }),
+      {
+        title: line ? `Line ${line.toLocaleString("en")}: why is it here?` : "Why is it here?",
+        class: `${isNew ? "new" : ""} ${isFollowed ? "mine" : ""}`,
+      },
     );
-    row.className = `${isNew ? "new" : ""} ${acts.followed?.round === round.number && acts.followed.text.startsWith(text) ? "mine" : ""}`;
-    row.onclick = () => {
-      player.goTo(round);
-      explain(round, { line, node, session, text });
-    };
-    return row;
   },
 };
 
-// Show the panel for details, empty but for its title and a button to close it.
-function openDetail(title) {
-  const box = $("detail"),
-    close = make("button", "Close", { type: "button" });
-  close.onclick = () => {
-    box.hidden = true;
+// Show the panel for details: a title, a button to close it, some paragraphs, and a list of [label, text, attributes].
+function openDetail(title, paragraphs, rows) {
+  const close = () => {
+    $("detail").hidden = true;
     filePanel.redraw();
   };
-  box.hidden = false;
-  box.replaceChildren(close, make("h3", title));
-  return box;
-}
-
-// Why is this message here? What each node logged of its round, in order.
-function explain(round, message) {
-  const box = openDetail(message ? `“${message.text}”` : `Round ${round.number}`),
-    list = make("ol");
-  for (const broken of run.violations)
-    if (broken.round === round.number) box.append(make("p", `✗ ${broken.rule}: ${broken.text}`, { class: "broken" }));
-  const whose = message
-    ? `${/^\d+$/.test(message.session) ? `Client ${message.session}` : message.session} sent it to node ${message.node}. It is in round ${round.number}${message.line ? `, line ${message.line.toLocaleString("en")}` : ""}. `
-    : "";
-  box.append(
-    make(
-      "p",
-      `${whose}Within a round, messages are sorted by time. ${first(some(round.count ?? 0, "message"))}, proposed by node ${round.leader ?? "?"}, ${round.state} after ${lasted(round.end - round.start)}.`,
-    ),
-    list,
-  );
-  for (const [t, lane, , text] of round.marks) {
-    const row = make("li");
-    row.append(make("time", lasted(Math.max(0, t))), make("span", `${run.lanes[lane]} ${text}`));
-    list.append(row);
-  }
+  const items = rows.map(([label, text, attributes]) => make("li", [make("time", label), make("span", text)], attributes));
+  $("detail").hidden = false;
+  $("detail").replaceChildren(makeButton("Close", close), make("h3", title), ...paragraphs, make("ol", items));
   filePanel.redraw();
 }
 
+// Why is this message here? Go to its round, and list what each node logged of it, in order.
+function explain(round, message) {
+  player.goTo(round);
+  const broken = run.violations.filter((one) => one.round === round.number);
+  const whose = message
+    ? `${/^\d+$/.test(message.session) ? `Client ${message.session}` : message.session} sent it to node ${message.node}. It is in round ${round.number}${message.line ? `, line ${message.line.toLocaleString("en")}` : ""}. `
+    : "";
+  const why = `${whose}Within a round, messages are sorted by time. ${first(some(round.count ?? 0, "message"))}, proposed by node ${round.leader ?? "?"}, ${round.state} after ${lasted(round.end - round.start)}.`;
+  openDetail(
+    message ? `“${message.text}”` : `Round ${round.number}`,
+    [...broken.map(({ rule, text }) => make("p", `✗ ${rule}: ${text}`, { class: "broken" })), make("p", why)],
+    round.marks.map(([t, lane, , text]) => [lasted(Math.max(0, t)), `${run.lanes[lane]} ${text}`]),
+  );
+}
+
+const VERDICTS = { PASS: "✓", FAIL: "✗" };
 function showProof(proof) {
   if (!proof) return;
   const button = $("proof"),
     isNews = proof.verdict === "FAIL" && !button.classList.contains("broken");
   button.hidden = false;
   button.className = { PASS: "", FAIL: "broken" }[proof.verdict] ?? "open";
-  button.textContent = `${proof.verdict === "PASS" ? "✓" : proof.verdict === "FAIL" ? "✗" : "…"} ${proof.text}`;
+  button.textContent = `${VERDICTS[proof.verdict] ?? "…"} ${proof.text}`;
   button.onclick = () => {
-    const box = openDetail(proof.verdict === "FAIL" ? "A promise is broken" : "What was checked"),
-      list = make("ol");
-    for (const [place, text] of proof.quotes ?? []) box.append(make("pre", `${place}\n${text}`));
-    box.append(list);
-    for (const [status, rule, text] of proof.rules) {
-      const row = make("li", undefined, status === "FAIL" ? { class: "broken" } : {});
-      row.append(
-        make("time", status === "PASS" ? "✓" : status === "FAIL" ? "✗" : "not checked"),
-        make("span", `${rule}: ${text}`),
-      );
-      list.append(row);
-    }
-    if (run.violations.length) player.nextViolation();
-    filePanel.redraw();
+    openDetail(
+      proof.verdict === "FAIL" ? "A promise is broken" : "What was checked",
+      (proof.quotes ?? []).map(([place, text]) => make("pre", `${place}\n${text}`)),
+      proof.rules.map(([status, rule, text]) => [
+        VERDICTS[status] ?? "not checked",
+        `${rule}: ${text}`,
+        status === "FAIL" ? { class: "broken" } : {},
+      ]),
+    );
+    player.nextViolation();
   };
   if (isNews) button.onclick();
 }

@@ -27,7 +27,6 @@ const LEFT = 78,
 
 const lanes = {
   canvas: $("view"),
-  pen: $("view").getContext("2d"),
   from: 0,
   to: 1,
   hidden: new Set(),
@@ -38,13 +37,7 @@ const lanes = {
     for (const name of INKS) this.ink[name] = style.getPropertyValue(`--${name}`).trim();
   },
   size() {
-    const ratio = devicePixelRatio || 1,
-      { canvas } = this;
-    this.width = canvas.clientWidth;
-    this.height = canvas.clientHeight;
-    canvas.width = this.width * ratio;
-    canvas.height = this.height * ratio;
-    this.pen.setTransform(ratio, 0, 0, ratio, 0, 0);
+    Object.assign(this, fitted(this.canvas));
   },
   x(t) {
     return LEFT + ((t - this.from) / (this.to - this.from)) * (this.width - LEFT - 12);
@@ -105,21 +98,14 @@ const lanes = {
     this.ruler();
     this.bands();
     this.violations();
-    pen.strokeStyle = ink.line;
-    pen.lineWidth = 1.5;
-    run.lanes.forEach((_, lane) => {
-      pen.beginPath();
-      pen.moveTo(LEFT, this.y(lane));
-      pen.lineTo(width, this.y(lane));
-      pen.stroke();
-    });
+    for (const lane of run.lanes.keys())
+      stroke(pen, { strokeStyle: ink.line, lineWidth: 1.5 }, [LEFT, this.y(lane)], [width, this.y(lane)]);
     const isNear =
       rounds.length <= 12 || (rounds.length <= NEAR && rounds.some((round) => this.x(round.end) - this.x(round.start) > 6));
     if (!isNear) this.busy(rounds);
     else for (const round of rounds) this.round(round, round === scene);
     for (const moment of run.moments) if (moment.end >= this.from && moment.start <= this.to) this.moment(moment, isNear);
-    pen.fillStyle = ink.paper;
-    pen.fillRect(0, TOP - 8, LEFT - 6, height - TOP);
+    this.box(ink.paper, 1, 0, TOP - 8, LEFT - 6, height - TOP);
     run.lanes.forEach((name, lane) => this.label(ink.ink, "left", name, 4, this.y(lane)));
     const x = this.x(t);
     if (x >= LEFT) this.box(ink.ink, 0.6, x - 1, TOP - 8, 2, height - TOP - BOTTOM + 12);
@@ -127,24 +113,19 @@ const lanes = {
   ruler() {
     const least = (this.to - this.from) / Math.max(2, (this.width - LEFT) / 110);
     const step = [1, 2, 5, 10].map((factor) => factor * 10 ** Math.floor(Math.log10(least))).find((one) => one >= least);
-    this.pen.textAlign = "center";
-    this.pen.fillStyle = this.ink.soft;
-    for (let t = Math.ceil(this.from / step) * step; t <= this.to; t += step)
-      this.pen.fillText(
-        step >= 1e6 ? `${t / 1e6} s` : step >= 1000 ? `${(t / 1e6).toFixed(3)} s` : `${(t / 1e3).toFixed(2)} ms`,
-        this.x(t),
-        9,
-      );
+    for (let t = Math.ceil(this.from / step) * step; t <= this.to; t += step) {
+      const text = step >= 1e6 ? `${t / 1e6} s` : step >= 1000 ? `${(t / 1e6).toFixed(3)} s` : `${(t / 1e3).toFixed(2)} ms`;
+      this.label(this.ink.soft, "center", text, this.x(t), 9);
+    }
   },
   bands() {
     // a partition is one thing: its name stands once, however many nodes report it
     const { pen, ink } = this,
       named = [];
-    for (const { lane, start, end, kind, text } of run.bands) {
+    for (const { lane, start, end, kind, text, isState } of run.bands) {
       if (start > this.to || end < this.from) continue;
       const a = Math.max(LEFT, this.x(start)),
         b = Math.min(this.width, this.x(Math.min(end, run.end))),
-        isState = kind === "down" || kind === "paused",
         half = this.high * 0.4;
       this.box(isState ? ink.off : ink.fault, isState ? 0.35 : 0.13, a, this.y(lane) - half, Math.max(2, b - a), 2 * half);
       const label = isState ? kind : text;
@@ -239,12 +220,8 @@ const lanes = {
       q = this.y(arrow.to),
       angle = Math.atan2(q - p, b - a);
     pen.strokeStyle = pen.fillStyle = this.ink[HUES[arrow.kind]];
-    pen.lineWidth = arrow.kind === "grant" || arrow.kind === "pass" ? 2.2 : 1.3;
     pen.setLineDash(DASHES[arrow.kind] ?? []);
-    pen.beginPath();
-    pen.moveTo(a, p);
-    pen.lineTo(b, q);
-    pen.stroke();
+    stroke(pen, { lineWidth: arrow.kind === "grant" || arrow.kind === "pass" ? 2.2 : 1.3 }, [a, p], [b, q]);
     pen.setLineDash([]);
     this.drawn.arrows++;
     pen.beginPath();
@@ -329,10 +306,7 @@ lanes.canvas.addEventListener("pointermove", (event) => {
 lanes.canvas.addEventListener("pointerup", (event) => {
   const target = drag && !drag.moved && lanes.at(event.offsetX, event.offsetY);
   drag = null;
-  if (target?.round) {
-    player.goTo(target.round);
-    explain(target.round);
-  }
+  if (target?.round) explain(target.round);
 });
 lanes.canvas.addEventListener("pointerleave", () => tip.hide());
 lanes.canvas.addEventListener(
@@ -352,11 +326,7 @@ $("number").oninput = () => $("number").setCustomValidity("");
 $("jump").onsubmit = (event) => {
   event.preventDefault();
   const round = run.rounds.find((one) => one.number === Number($("number").value));
-  if (round) {
-    player.goTo(round);
-    explain(round);
-    return;
-  }
+  if (round) return explain(round);
   $("number").setCustomValidity(
     run.rounds.length
       ? `This page has rounds ${run.rounds[0].number} to ${run.rounds.at(-1).number}, and not this one.`

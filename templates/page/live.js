@@ -193,30 +193,16 @@ function connect(live) {
         act(JSON.parse(event.data));
         player.refresh();
       });
-  hears("rounds", ({ rows, end }) => {
-    run.add(rows);
-    run.arrange(end);
-  });
-  hears("between", ({ between, end }) => {
-    run.happened(between);
-    run.arrange(end);
-  });
-  hears("violations", (rows) => {
-    run.broke(rows);
-    run.arrange();
-  });
+  for (const name of ["rounds", "between"]) hears(name, (content) => run.take(content));
+  hears("violations", (violations) => run.take({ violations }));
   hears("proof", showProof);
   hears("lesson", showLesson);
   hears("gone", () => {
     news.close();
     player.lost = "ended";
   });
-  news.onerror = () => {
-    player.lost = "reconnecting";
-    player.ask();
-  };
-  news.onopen = () => {
-    player.lost = "";
+  news.onerror = news.onopen = ({ type }) => {
+    player.lost = type === "error" ? "reconnecting" : "";
     player.ask();
   };
   $("write").onsubmit = async (event) => {
@@ -227,8 +213,7 @@ function connect(live) {
     const reply = await acts.post("messages", { text });
     if (!reply) $("text").value ||= text; // refused: nobody wants to type it again
     if (reply?.round) {
-      run.add(reply.rows);
-      run.arrange();
+      run.take({ rows: reply.rows });
       player.follow(reply.round, text);
     }
   };

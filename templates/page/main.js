@@ -19,10 +19,12 @@ const player = {
       requestAnimationFrame((now) => this.frame(now));
     }
   },
-  start() {
-    this.scene = data.live ? run.scenes.at(-1) : run.scenes[0];
-    this.ms = 0;
+  show(scene, ms = 0) {
+    Object.assign(this, { scene, ms });
     this.ask();
+  },
+  start() {
+    this.show(data.live ? run.scenes.at(-1) : run.scenes[0]);
   },
   frame(now) {
     this.isAsked = false;
@@ -51,8 +53,7 @@ const player = {
       if (!data.live) this.toggle(false);
       return false;
     }
-    this.scene = run.scenes[next];
-    this.ms = 0;
+    this.show(run.scenes[next]);
     return true;
   },
   heard: 0,
@@ -66,8 +67,7 @@ const player = {
     else if (!run.scenes.includes(scene)) {
       this.scene =
         run.scenes.find((one) => one.kind === scene.kind && one.start === scene.start && one.term === scene.term) ??
-        run.scenes[Math.max(0, after(run.scenes, scene.start) - 1)] ??
-        null;
+        run.sceneAt(scene.start);
     }
     const effect =
       this.before &&
@@ -149,38 +149,27 @@ const player = {
   },
   goTo(scene, ms = 0) {
     this.before = null;
-    this.scene = scene;
-    this.ms = ms;
+    this.show(scene, ms);
     if (this.view === "lanes") lanes.around(scene);
     this.toggle(false);
   },
   goLive() {
     if (!data.live) return;
-    this.scene = run.scenes.at(-1) ?? null;
-    this.ms = 0;
+    this.start();
     this.toggle(true);
   },
   seek(t) {
-    const place = Math.max(0, after(run.scenes, t) - 1);
-    if (run.scenes[place]) {
-      this.scene = run.scenes[place];
-      this.ms = 0;
-      this.ask();
-    }
+    if (run.scenes.length) this.show(run.sceneAt(t));
   },
   step(by) {
     // one message, into the scene before or after where there is none
     if (!this.scene) return;
     this.toggle(false);
     const film = filmOf(this.scene),
-      place = run.scenes.indexOf(this.scene);
+      neighbour = run.scenes[run.scenes.indexOf(this.scene) + by];
     const next = by > 0 ? film.steps.find((ms) => ms > this.ms + 1) : film.steps.findLast((ms) => ms < this.ms - 1);
-    if (next !== undefined) this.ms = next;
-    else if (run.scenes[place + by]) {
-      this.scene = run.scenes[place + by];
-      this.ms = by > 0 ? 0 : filmOf(this.scene).steps.at(-1);
-    }
-    this.ask();
+    if (next !== undefined) this.show(this.scene, next);
+    else if (neighbour) this.show(neighbour, by > 0 ? 0 : filmOf(neighbour).steps.at(-1));
   },
   nextViolation() {
     const next =

@@ -1,11 +1,7 @@
 // The nodes in a ring, and the messages between them as dots that travel along the links.
 const SVG = $("ring").namespaceURI;
-const set = (element, values) => {
-  for (const key in values) element.setAttribute(key, values[key]);
-};
 const shape = (name, attributes, parent, text) => {
-  const made = document.createElementNS(SVG, name);
-  set(made, attributes);
+  const made = set(document.createElementNS(SVG, name), attributes);
   if (text !== undefined) made.textContent = text;
   parent?.append(made);
   return made;

@@ -1,13 +1,32 @@
 // The run: its rounds, what happened between them, and what was true at any moment. Times are microseconds from its begin.
 const $ = (id) => document.getElementById(id);
-const make = (name, text, attributes = {}) => {
-  const made = document.createElement(name);
-  if (text !== undefined) made.textContent = text;
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
+const set = (element, values) => {
+  for (const key in values) element.setAttribute(key, values[key]);
+  return element;
+};
+// An element with a text, or with a list of texts and elements.
+const make = (name, content = [], attributes) => {
+  const made = set(document.createElement(name), attributes);
+  made.append(...[content].flat());
   return made;
 };
 const makeButton = (text, onclick, attributes) =>
   Object.assign(make("button", text, { type: "button", ...attributes }), { onclick });
+// Give a canvas as many pixels as the screen has for it. Its pen counts in those of the page.
+const fitted = (canvas) => {
+  const ratio = devicePixelRatio || 1,
+    { clientWidth: width, clientHeight: height } = canvas;
+  Object.assign(canvas, { width: width * ratio, height: height * ratio });
+  const pen = canvas.getContext("2d");
+  pen.setTransform(ratio, 0, 0, ratio, 0, 0);
+  return { width, height, pen };
+};
+const stroke = (pen, style, [x1, y1], [x2, y2]) => {
+  Object.assign(pen, style).beginPath();
+  pen.moveTo(x1, y1);
+  pen.lineTo(x2, y2);
+  pen.stroke();
+};
 const data = JSON.parse($("data").textContent);
 const MOST_ROUNDS = 20000; // a page that stays open for days thins out its oldest rounds
 
@@ -88,6 +107,7 @@ const run = {
       kind,
       text,
       links,
+      isState: kind === "down" || kind === "paused", // of a node; all other kinds are faults
     }));
     for (const down of this.bands.filter((band) => band.kind === "down"))
       // a dead node cannot log that a fault has ended
@@ -99,7 +119,11 @@ const run = {
       Object.assign(new Moment([start, took, "violation", [], undefined, text, []]), { rule, round }),
     );
   },
-  arrange(end) {
+  // Take what the server sends, which is any of these.
+  take({ rows = [], between, violations, end }) {
+    this.add(rows);
+    if (between) this.happened(between);
+    if (violations) this.broke(violations);
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
     this.end = Math.max(1, this.end, end ?? 0, ...this.scenes.slice(-50).map((scene) => scene.end));
   },
@@ -107,9 +131,11 @@ const run = {
   electionAt(t) {
     return this.moments.findLast((moment) => moment.kind === "election" && moment.end <= t && moment.text.includes("leads"));
   },
+  sceneAt(t) {
+    return this.scenes[Math.max(0, after(this.scenes, t) - 1)];
+  },
   roundBefore(t) {
-    const place = after(this.rounds, t);
-    return this.rounds[place - 1];
+    return this.rounds[after(this.rounds, t) - 1];
   },
   // A node's own term and the last round that it voted for. One that is cut off learns of neither.
   progress(node, t) {
@@ -124,7 +150,7 @@ const run = {
       skewed = new Set();
     for (const band of this.bands) {
       if (band.start > t || band.end <= t) continue;
-      if (band.kind === "down" || band.kind === "paused") off.set(band.lane, band.kind);
+      if (band.isState) off.set(band.lane, band.kind);
       if (band.kind === "skew") skewed.add(band.lane);
       for (const [a, b] of band.links)
         links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
@@ -148,7 +174,4 @@ const after = (items, t) => {
   return a;
 };
 
-run.add(data.rounds);
-run.happened(data.between);
-run.broke(data.violations);
-run.arrange(data.end);
+run.take({ ...data, rows: data.rounds });
