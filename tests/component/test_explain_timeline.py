@@ -70,13 +70,11 @@ def test_a_missing_item_is_reported_with_the_available_ones(run, what, code, say
 def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path):
     """Node 0 proposes three rounds that nobody hears; two leaders begin their terms in the place of the first two."""
     maker = RunMaker()
-    maker.round(maker.send("1", 1))
-    for place, index in enumerate((3, 4, 5)):
-        at = {"offset": len(maker.file) + 120 * place, "size": 120}
-        maker.say(0, "ballot", round=index, digest=f"vain{index}", count=2, **at, messages={})
+    maker.round(1)
+    maker.propose_in_vain(3, [maker.send(0), maker.send(2)])
     maker.elect(2)
     maker.elect(1)
-    assert maker.round(maker.send("3", 3)) == 5
+    assert maker.round(3) == 5
     run = maker.keep(tmp_path / "run")
     for index in (3, 4):
         row = json.loads(votesync("explain", f"r{index}", "--run", run, "--json").stdout)
@@ -112,7 +110,7 @@ def gone(tmp_path, monkeypatch):
     maker, at = RunMaker(), datetime(2026, 11, 24, tzinfo=UTC)
     continues, begins = "", 0
     for _ in range(2):
-        maker.round(*(maker.send(str(node), node) for node in (1, 0, 3)))
+        maker.round(1, 0, 3)
         path = store.make(tmp_path / ".votesync" / "runs", at)
         maker.keep(path)
         run = store.Run(path, "lab", "local", 5, 5, at, kept=at, ended=at, size=len(maker.file), final=True)

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.run_maker import story
-from tests.unit.votes_reading import formed
+from tests.unit.run_maker import RunMaker, story
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
@@ -25,7 +24,7 @@ from votesync_cli.votes.stream import Selection, VoteStream
 
 
 def made(rounds: int = 3) -> list[LogLine]:
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst(rounds)
     return [LogLine(f"cluster_sync_{event['node'] + 1}", encode(event).decode()) for event in maker.merged()]
 

@@ -7,9 +7,10 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
+from verify_maker import write_history
 
 from tests import cli
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import RunMaker, disordered_story, story
 
 EVIL = '<img src=x onerror="alert(1)">'
 
@@ -154,18 +155,9 @@ def test_torn_and_foreign_lines_are_passed_over(run):
 # --- what is broken, and what would break the page ---
 
 
-def broken(run: Path) -> None:
-    """Swap the first two blocks of round 3: lines 8 to 11 of the file."""
-    lines = (run / "output.txt").read_bytes().splitlines(keepends=True)
-    lines[7:11] = [*lines[9:11], *lines[7:9]]
-    (run / "output.txt").write_bytes(b"".join(lines))
-
-
-def test_a_violation_is_shown_with_its_lines_and_a_diagram(run):
-    broken(run)
-    done = votesync(
-        "report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html"
-    )  # the report was made; verify is what judges
+def test_a_violation_is_shown_with_its_lines_and_a_diagram(tmp_path):
+    run = disordered_story().keep(tmp_path / "run")
+    done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")  # 0: verify is what judges
     assert "violates order" in done.stdout
     page = Page(run / "r.html")
     assert "FAIL" in page.text
@@ -184,7 +176,7 @@ def test_user_text_is_escaped(tmp_path):
     maker.note(EVIL, "ok", seq=1, round=9, offset=0)
     kept = maker.histories.pop(EVIL)
     run = maker.keep(tmp_path / "<b> & co")
-    (run / "history" / "evil.jsonl").write_text("\n".join(kept) + "\n", "utf-8")
+    write_history(run / "history" / "evil.jsonl", kept)
     with (run / "output.txt").open("a", encoding="utf-8") as file:
         file.write(f"Container 0 \nMensagem: client 7 time: 5 - message: {EVIL}\n{EVIL}\n{'#' * 56}\n")
     votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")

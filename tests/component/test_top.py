@@ -10,9 +10,8 @@ import pytest
 from textual.pilot import Pilot
 from textual.worker import WorkerFailed
 
-from node_runtime.protocol.votelog import encode
 from tests.component.memory_engine import MemoryEngine
-from tests.unit.votelog_maker import LogMaker
+from tests.unit.run_maker import RunMaker
 from tests.waiting import LIMIT, eventually, run
 from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.common import Common
@@ -30,12 +29,9 @@ class Voting(MemoryEngine):
 
     def __init__(self, project: ComposeProject) -> None:
         super().__init__(project, project.nodes, leader=1, decided=31, last=31, written=4000, queue=0)
-        maker = LogMaker(5)
-        maker.elect(1)
+        maker = RunMaker(5, leader=1)
         maker.burst(30)
-        self.written = {
-            f"cluster_sync_{node + 1}": [encode(event).decode() for event in log] for node, log in maker.logs.items()
-        }
+        self.written = {f"cluster_sync_{node + 1}": maker.log_lines(node) for node in maker.logs}
         self.followed = self.is_gone = False
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:

@@ -135,10 +135,10 @@ def test_a_replaced_version_of_the_round_is_mentioned():
 
 def test_events_of_another_boot_are_placed_by_wall_clock_time():
     maker = story()
-    shifted = [json.dumps({**json.loads(line), "mono": json.loads(line)["mono"] + 10**12}) for line in maker.logs[4]]
-    maker.logs[4] = shifted
+    for event in maker.logs[4]:
+        event["mono"] += 10**12
     recording = maker.recording()
-    assert recording.by_wall == len(shifted)
+    assert recording.by_wall == len(maker.logs[4])
     assert max(event.t for event in recording.events) < 10**9
 
 
@@ -159,12 +159,10 @@ def test_the_plain_output_matches_its_snapshot():
 
 
 def test_a_skewed_clock_does_not_move_a_nodes_events():
-    def line(event, mono, ahead):
-        head = {"ts": 1_700_000_000 + mono / 1e6 + ahead, "mono": mono, "node": 3, "event": event, "term": 1}
-        fault = {"fault": "skew", "detail": {"kind": "skew", "amount": 3_600_000}}
-        return json.dumps({**head, **fault, "leader": 0, "nodes": 5, "pid": 1, "last": 1})
-
-    skewed = line("fault", 20, 3600), line("follow", 30, 3600)
-    recording = read_recording([[line("start", 10, 0), *skewed, line("heal", 40, 0), line("follow", 50, 0)]])
-    assert [event.t for event in recording.events] == [10, 20, 30, 40, 50]
+    maker = RunMaker()
+    with maker.clock_ahead(3):
+        maker.round(3)
+    maker.round(3)
+    recording = maker.recording()
+    assert [event.t for event in recording.events] == [event["mono"] for event in maker.merged()]
     assert recording.by_wall == 0

@@ -5,8 +5,8 @@ from datetime import UTC
 
 import pytest
 
-from tests.unit.votelog_maker import EPOCH
-from tests.unit.votes_reading import formed, happening, read
+from tests.unit.run_maker import EPOCH, RunMaker
+from tests.unit.votes_reading import a_round, happening, read
 from votesync_cli.commands.tail import _events, _last
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import point_in_time
@@ -15,10 +15,6 @@ from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import console
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item, RoundView
-
-
-def a_round(index: int, ts: float = EPOCH) -> RoundView:
-    return RoundView(index, "aa", "written", 1, 0, ts, 1, 0, 60)
 
 
 def lost(node: int, peer: int = 2) -> Happening:
@@ -40,13 +36,10 @@ def test_where_only_other_events_are_asked_for_the_last_of_them_are_kept():
 
 
 def test_a_clock_that_is_ahead_does_not_end_the_past():
-    skew = [0.0, 0.0, 0.0]
-    maker = formed(3, skew=skew)
-    skew[1] = 3600.0
-    maker.say(1, "fault", fault="skew", detail={"kind": "skew", "amount": 3_600_000.0, "left_ms": None})
-    maker.burst(5)
-    past = LastRounds(2)
-    assert past.take(read(maker), until=EPOCH + maker.now + 1) == []
+    maker, past = RunMaker(3), LastRounds(2)
+    with maker.clock_ahead(1):
+        maker.burst(5)
+        assert past.take(read(maker), until=maker.ts + 1) == []
     assert [item.round for item in past.end() if isinstance(item, RoundView)] == [maker.index - 1, maker.index]
 
 

@@ -7,7 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from tests.unit.run_maker import RunMaker, story
+from node_runtime.protocol.votelog import encode
+from tests.unit.run_maker import RunMaker, story, verdict_rows
 from votesync_cli.app import app
 from votesync_cli.common import Common
 from votesync_cli.insight.timeline.diagram import ARROWS, draw_timeline
@@ -36,7 +37,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
     maker = story()
     maker.say(1, "peer_down", peer=3, reason="closed")
     maker.now += 5_000_000
-    maker.say(3, "start", term=2, version=1, cluster="made", nodes=5, pid=1, last=6, writer="turns")
+    maker.start(3)
     maker.say(3, "follow", leader=2)
     happened = find_moments(draw_timeline(maker.recording()))
     kinds = [moment.kind for moment in happened]
@@ -91,9 +92,7 @@ def test_a_long_run_becomes_a_page_with_some_of_its_rounds():
 
 def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_marked(tmp_path):
     run, html = story().keep(tmp_path / "run"), tmp_path / "timeline.html"
-    shown = {"what": "its time is less", "places": [{"line": 13, "text": "Container 3 "}], "votes": []}
-    rows = [{"rule": "order", "status": "FAIL", "detail": "", "counterexample": shown}, {"verdict": "FAIL"}]
-    (run / "verdict.json").write_text(json.dumps({"verify": rows}), "utf-8")
+    (run / "verdict.json").write_text(json.dumps({"verify": verdict_rows(13)}), "utf-8")
     page = recorded_page(Common("made", tmp_path / "compose.yml", "local", no_color=True, plain=False), run)
     data = json.loads(re.findall(r'<script id="data" type="application/json">(.*?)</script>', page, re.DOTALL)[0])
     assert [(rule, number) for rule, _, _, number, _ in data["violations"]] == [("order", 4)]
@@ -123,23 +122,27 @@ def test_a_verdict_becomes_one_sentence():
 # --- a running cluster ---
 
 
-def heard(maker: RunMaker, chronicle: Chronicle, now: float, lines_read: dict[int, int], reader: LogReader) -> None:
-    """Let the chronicle hear what the nodes have logged since the last time."""
-    for node, lines in maker.logs.items():
-        for line in lines[lines_read.get(node, 0) :]:
-            event = reader.read(line, now)
-            assert event is not None
-            chronicle.hear(event)
-        lines_read[node] = len(lines)
+class Listener(Chronicle):
+    """A chronicle that follows the logs of a fictitious cluster."""
+
+    def __init__(self, maker: RunMaker, lines=lambda *_: [], nodes=()) -> None:
+        super().__init__(lines, nodes)
+        self._maker, self._reader, self._read = maker, LogReader(), dict.fromkeys(maker.logs, 0)
+
+    def listen(self, now: float) -> None:
+        """Hear what the nodes have logged since the last time."""
+        for node, log in self._maker.logs.items():
+            for event in log[self._read[node] :]:
+                self.hear(self._reader.read(encode(event), now))
+            self._read[node] = len(log)
 
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
-    maker, asked = RunMaker(), list[tuple[int, int]]()
-    chronicle = Chronicle(lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
-    lines_read, reader, numbers = dict[int, int](), LogReader(), list[int]()
+    maker, asked, numbers = RunMaker(), [], []
+    chronicle = Listener(maker, lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
     for step in range(6):
-        maker.round(maker.send("0", 0), maker.send("3", 3))
-        heard(maker, chronicle, float(step), lines_read, reader)
+        maker.round(0, 3)
+        chronicle.listen(float(step))
         assert chronicle.take(step + SETTLED / 2).rows == []
         numbers += [row[0] for row in chronicle.take(step + SETTLED * 1.5).rows]
     assert numbers == list(range(2, 8))
@@ -151,23 +154,23 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
 
 
 def test_a_round_that_is_never_written_does_not_hold_up_the_others():
-    maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
-    maker.round(maker.send("0", 0))
-    maker.logs[0] = [line for line in maker.logs[0] if '"written"' not in line]
-    heard(maker, chronicle, 0.0, lines_read, reader)
+    chronicle = Listener(maker := RunMaker())
+    maker.round(0)
+    maker.logs[0] = [event for event in maker.logs[0] if event["event"] != "written"]
+    chronicle.listen(0.0)
     assert chronicle.take(SETTLED * 2).rows == []
     assert [row[0] for row in chronicle.take(GIVEN_UP * 1.1).rows] == [2]
 
 
 def test_a_death_is_told_with_its_time_although_the_node_is_back():
-    maker, chronicle, lines_read, reader = RunMaker(), Chronicle(lambda *_: []), dict[int, int](), LogReader()
-    maker.round(maker.send("0", 0))
-    heard(maker, chronicle, 0.0, lines_read, reader)
+    chronicle = Listener(maker := RunMaker())
+    maker.round(0)
+    chronicle.listen(0.0)
     chronicle.take(1.0)
     died = maker.now
     maker.now += 3_000_000
-    maker.say(4, "start", term=1, version=1, cluster="made", nodes=5, pid=1, last=2, writer="turns")
-    heard(maker, chronicle, 4.0, lines_read, reader)
+    maker.start(4)
+    chronicle.listen(4.0)
     news = chronicle.take(5.0)
     (down,) = [band for band in news.between["bands"] if band[3] == "down"]
     assert down[0] == 4
@@ -176,9 +179,9 @@ def test_a_death_is_told_with_its_time_although_the_node_is_back():
 
 
 def test_a_node_that_was_frozen_by_hand_is_told():
-    maker, chronicle = RunMaker(), Chronicle(lambda *_: [])
-    heard(maker, chronicle, 0.0, {}, LogReader())
-    row = {"ts": 1_700_000_000 + maker.now / 1e6, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
+    chronicle = Listener(maker := RunMaker())
+    chronicle.listen(0.0)
+    row = {"ts": maker.ts, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
     chronicle.did(deeds_of([json.dumps(row).encode()]))
     news = chronicle.take(1.0)
     assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
@@ -196,17 +199,15 @@ def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
 
 def test_an_idle_node_dies_when_the_others_lose_it():
     maker = RunMaker(3)
-    maker.now += 60_000_000
-    maker.say(0, "peer_down", peer=1, reason="closed")
-    assert [moment.t >= 60_000_000 for moment in find_moments(draw_timeline(maker.recording())) if moment.kind == "down"] == [
-        True
-    ]
+    maker.say(0, "peer_down", after=60_000_000, peer=1, reason="closed")
+    (down,) = [moment for moment in find_moments(draw_timeline(maker.recording())) if moment.kind == "down"]
+    assert down.t >= 60_000_000
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
     maker, chronicle, reader = story(), Chronicle(lambda *_: []), LogReader()
     for log in maker.logs.values():
-        for line in between_rounds(line.encode() for line in log):
+        for line in between_rounds(map(encode, log)):
             chronicle.hear(reader.read(line), is_past=True)
     news = chronicle.take(GIVEN_UP * 2)
     assert news.rows == []
@@ -214,13 +215,13 @@ def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
 
 
 def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):
-    maker, chronicle = RunMaker(), Chronicle(lambda *_: [], range(5))
-    heard(maker, chronicle, 0.0, {}, LogReader())
+    chronicle = Listener(maker := RunMaker(), nodes=range(5))
+    chronicle.listen(0.0)
     chronicle.take(1.0)
     for _ in range(2):
-        maker.round(*(maker.send("3", 3) for _ in range(20)))
+        maker.round(*[3] * 20)
     (tmp_path / "output.txt").write_bytes(maker.file)
-    lines = [line for node, log in maker.logs.items() for line in log if node != 1 and mentions_round(line, 3)]
+    lines = [line for node in (0, 2, 3, 4) for line in maker.log_lines(node) if mentions_round(line, 3)]
     entries = partial(SharedText(tmp_path / "output.txt").between, keep="39")
     (row,) = chronicle.rows_of(list(map(LogReader().read, lines)), 3, entries)
     assert (row[0], row[8][0], row[10][-1].text) == (3, 3, "39")
@@ -229,10 +230,10 @@ def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_nod
 def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     maker, chronicle, text = RunMaker(3), Chronicle(lambda *_: []), SharedText(tmp_path / "output.txt")
     assert text.closed() == []
-    maker.round(maker.send("0", 0), maker.send("2", 2))
+    maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
     chronicle.wrote(text.closed(), 5_000_000)
-    maker.round(maker.send("1", 1))
+    maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
     chronicle.wrote(text.closed(), 7_000_000)
     rows = chronicle.take(0.0).rows
@@ -241,11 +242,11 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
 
 
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
-    maker, chronicle, lines_read, reader = RunMaker(3), Chronicle(lambda *_: []), dict[int, int](), LogReader()
+    chronicle = Listener(maker := RunMaker(3))
     for step in range(2 * MOST_ROWS // 100):
         for _ in range(100):
-            maker.round(maker.send("0", 0))
-        heard(maker, chronicle, float(step), lines_read, reader)
+            maker.round(0)
+        chronicle.listen(float(step))
         chronicle.take(step + 0.9)
     numbers = [row[0] for row in chronicle.rows]
     assert len(numbers) <= MOST_ROWS

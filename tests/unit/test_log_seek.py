@@ -1,35 +1,31 @@
 """The last rounds are found from the ends of the logs, with the same result as a full read."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import pytest
 
-from node_runtime.protocol.votelog import Event, encode
-from tests.unit.votelog_maker import LogMaker
+from node_runtime.protocol.votelog import Event
+from tests.unit.run_maker import RunMaker
+from tests.unit.votes_reading import read, rounds
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import begin_of_last
-from votesync_cli.votes.stream import VoteStream
 
 SHOWN = 20
 READ = 100
 
 
-def ends(maker: LogMaker, asked: list[int], count: int) -> list[Sequence[str]]:
+def ends(maker: RunMaker, asked: list[int], count: int) -> list[Sequence[str]]:
     """The last lines of each node, and a note of how many were wanted."""
     asked.append(count)
-    return [["Traceback: no event", *(encode(event).decode() for event in log)][-count:] for log in maker.logs.values()]
+    return [["Traceback: no event", *maker.log_lines(node)][-count:] for node in maker.logs]
 
 
-def told(events: Iterable[Event]) -> list[RoundView]:
-    stream = VoteStream(range(5))
-    for event in events:
-        stream.read(encode(event))
-    return [item for item in stream.close() if isinstance(item, RoundView)][-SHOWN:]
+def last_rounds(maker: RunMaker, events: Sequence[Event]) -> list[RoundView]:
+    return rounds(read(maker, events))[-SHOWN:]
 
 
-def long_run(skew: Sequence[float] = ()) -> LogMaker:
-    maker = LogMaker(5, skew=skew)
-    maker.elect(0)
+def long_run(skew: Sequence[float] = ()) -> RunMaker:
+    maker = RunMaker(5, skew=skew)
     maker.burst(400, silent=(4,))
     maker.kill(0)  # hours ago, for all that its log says
     maker.elect(1)
@@ -46,7 +42,7 @@ def test_the_last_rounds_are_the_same_as_in_a_full_read(skew):
     assert since is not None
     near = [event for event in maker.merged() if event["ts"] >= since]
     assert len(near) < len(maker.merged()) / 3
-    assert told(near) == told(maker.merged())
+    assert last_rounds(maker, near) == last_rounds(maker, maker.merged())
 
 
 def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds():
@@ -59,8 +55,7 @@ def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds():
 
 
 def test_a_short_log_is_read_completely():
-    maker = LogMaker(3)
-    maker.elect(0)
+    maker = RunMaker(3)
     maker.burst(READ - 2)
     assert begin_of_last(READ, lambda count: ends(maker, [], count)) is None
     assert begin_of_last(READ, lambda _: []) is None

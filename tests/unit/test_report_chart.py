@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.report_maker import reported
 from tests.unit.run_maker import story
 from votesync_cli.insight.report.chart import DOT, Chart, durations, linear, rows
 from votesync_cli.insight.report.happenings import FaultSpan
@@ -82,7 +81,7 @@ def test_names_are_escaped():
 
 
 def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path):
-    model, late = reported(story(), tmp_path), 10**9
+    model, late = story().report(tmp_path), 10**9
     assert "leads term" in report_plots(model)["lanes"].wide
     model.stretches = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
     model.votes = replace(model.votes, reigns=[Reign(0, 1, -9, -1, ""), Reign(1, 2, late, late + 1, "")])

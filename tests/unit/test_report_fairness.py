@@ -4,7 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.report_maker import reported
 from tests.unit.run_maker import EPOCH, RunMaker
 from votesync_cli.insight.report.clients import Overtaking, overtaking
 
@@ -59,14 +58,14 @@ def test_it_agrees_with_the_naive_algorithm(rows):
 def maker():
     """Client 1 sends first, and is written a round later than client 0."""
     maker = RunMaker()
-    early, late = maker.send("1", 1), maker.send("0", 0)
+    early, late = maker.send(1), maker.send(0)
     maker.round(late)
     maker.round(early)
     return maker
 
 
 def test_sending_times_come_from_the_histories(maker, tmp_path):
-    result = reported(maker, tmp_path).order
+    result = maker.report(tmp_path).order
     assert (result.messages, result.overtaken, result.pairs) == (2, 1, 1)
     assert result.by == (1, 1000, 1000, 1000)
     assert result.clients["1"].overtaken == 1
@@ -74,22 +73,21 @@ def test_sending_times_come_from_the_histories(maker, tmp_path):
 
 def test_without_histories_the_times_in_the_file_are_used(maker, tmp_path):
     maker.histories.clear()
-    result = reported(maker, tmp_path).order
+    result = maker.report(tmp_path).order
     assert (result.overtaken, result.by) == (1, (1, 1000, 1000, 1000))
 
 
 def test_a_block_that_is_in_no_history_is_counted_separately(maker, tmp_path):
-    maker.file += f"Container 2 \nMensagem: client 9 time: {EPOCH} - message: 1\n{'#' * 56}\n".encode()
-    result = reported(maker, tmp_path).order
+    maker.file += f"Container 2 \nMensagem: client 9 time: {EPOCH * 10**6} - message: 1\n{'#' * 56}\n".encode()
+    result = maker.report(tmp_path).order
     assert (result.messages, result.unplaced) == (2, 1)
 
 
 def test_a_misplaced_block_is_found_by_its_time_and_text(tmp_path):
     maker = RunMaker()
-    first, second = maker.send("0", 0), maker.send("0", 0)
-    maker.round(first)
-    maker.round(second)
-    lines = bytes(maker.file).splitlines(keepends=True)
+    maker.round(0)
+    maker.round(0)
+    lines = maker.lines()
     maker.file = b"".join([*lines[3:6], *lines[0:3]])
-    result = reported(maker, tmp_path).order
+    result = maker.report(tmp_path).order
     assert (result.messages, result.unplaced, result.overtaken) == (2, 0, 0)

@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from verify_maker import write_history
 
 from tests.unit import snapshot
-from tests.unit.report_maker import reported
 from tests.unit.run_maker import EPOCH, RunMaker, story
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.clients import clients
@@ -22,7 +22,7 @@ from votesync_cli.votes.recording import Deed, deeds_of, pauses
 @pytest.fixture(scope="module")
 def model(tmp_path_factory):
     """The report of the story."""
-    return reported(story(), tmp_path_factory.mktemp("story"))
+    return story().report(tmp_path_factory.mktemp("story"))
 
 
 # --- votes, turns, leaders ---
@@ -48,12 +48,11 @@ def test_a_leader_leads_until_it_steps_down(model):
 
 def test_a_dead_leader_leads_until_another_node_loses_contact():
     maker = RunMaker()
-    maker.round(maker.send("0", 0))
+    maker.round(0)
     maker.now += 500_000
     lost = maker.now
     maker.say(1, "peer_down", peer=0, reason="connection lost")
-    maker.now += 400_000
-    maker.say(1, "election", term=2, pre=False)
+    maker.say(1, "election", after=400_000, term=2, pre=False)
     maker.say(1, "leader", term=2, votes=[1, 2, 3], took_us=900)
     first, second = find_reigns(maker.recording().events)
     assert (first.end, first.why) == (lost, "the connection was lost")
@@ -62,8 +61,7 @@ def test_a_dead_leader_leads_until_another_node_loses_contact():
 
 def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merged():
     maker = RunMaker()
-    maker.now += 700_000
-    maker.say(1, "peer_down", peer=3, reason="connection lost")
+    maker.say(1, "peer_down", after=700_000, peer=3, reason="connection lost")
     bands = [
         Band(3, 1_500_000, 9_000_000, "down", ""),
         Band(1, 8_000_000, 9_000_000, "down", ""),
@@ -111,7 +109,7 @@ def test_the_story_tells_who_led_after_the_leader_was_killed():
 
 def test_events_before_the_cluster_was_recreated_are_ignored():
     maker = RunMaker()
-    maker.round(maker.send("0", 0))
+    maker.round(0)
     for node in range(5):
         maker.say(node, "start", term=0, version=1, cluster="made", nodes=5, pid=2, last=0, writer="winner")
     kept = maker.recording().events
@@ -132,16 +130,11 @@ def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model
 
 def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path):
     maker = story()
-    history = (maker.keep(tmp_path / "run") / "history" / "client_3.jsonl").read_text("utf-8")
-    rows = [json.loads(line) for line in history.splitlines()]
-    for row in rows:
-        row["mono"] += 7_000_000_000  # another machine's clock, the same time of day
-    shifted = tmp_path / "shifted.jsonl"
-    shifted.write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-    people = clients(read_histories([shifted]), EPOCH)
+    history = [row | {"mono": row["mono"] + 7_000_000_000} for row in maker.histories["3"]]  # same time of day
+    people = clients(read_histories([write_history(tmp_path / "shifted.jsonl", history)]), EPOCH * 10**6)
     assert people.by_wall == 2
-    assert people.sends[b"3"][0] == json.loads(history.splitlines()[1])["mono"]
-    assert people.rows[0].wait == reported(story(), tmp_path / "plain").clients[3].wait
+    assert people.sends[b"3"][0] == maker.histories["3"][1]["mono"]
+    assert people.rows[0].wait == story().report(tmp_path / "plain").clients[3].wait
 
 
 def test_the_rates_add_up_to_the_number_of_messages(model):
@@ -165,11 +158,11 @@ def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model):
 def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_path):
     maker = RunMaker()
     for number in range(3 * DRAWN):
-        maker.round(maker.send("1", 1), stalls=number % 3 == 0)
-        maker.round(maker.send("1", 1))
+        maker.round(1, stalls=None if number % 3 else 1)
+        maker.round(1)
     maker.elect(1)
-    maker.round(maker.send("1", 1))
-    model = reported(maker, tmp_path)
+    maker.round(1)
+    model = maker.report(tmp_path)
     shown = [moment for moment in model.moments if moment.svg]
     assert len(shown) == DRAWN
     assert len(model.moments) > DRAWN
@@ -180,9 +173,9 @@ def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_p
 
 def test_an_election_after_the_last_round_is_included(tmp_path):
     maker = RunMaker()
-    maker.round(maker.send("1", 1))
+    maker.round(1)
     maker.elect(1)
-    moment = reported(maker, tmp_path).moments[-1]
+    moment = maker.report(tmp_path).moments[-1]
     assert (moment.name, moment.last) == ("round 2 to the end", None)
     assert "leads term 2" in moment.svg
 
@@ -204,7 +197,7 @@ def test_a_long_table_keeps_its_first_and_last_rows(tmp_path):
     for _ in range(300):
         maker.now += 2_000_000
         maker.fault(1, "cut", 600_000)
-    cut = tables.events(reported(maker, tmp_path))
+    cut = tables.events(maker.report(tmp_path))
     assert len(cut.table.rows) == tables.EVENTS
     assert "rows between the first 100 and the last 100 are omitted" in cut.left_out
     assert "started" in cut.table.rows[0][2]

@@ -9,20 +9,14 @@ import pytest
 from rich.console import Console
 
 from tests.unit import snapshot
-from tests.unit.votelog_maker import EPOCH, LogMaker
-from tests.unit.votes_reading import happening, read
+from tests.unit.run_maker import EPOCH, RunMaker
+from tests.unit.votes_reading import a_round, happening, read
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.insight.snapshot import MISSED_OF, SECONDS, WINDOW, Board, Meter, board, who_writes
 from votesync_cli.result import Answer
 from votesync_cli.views.page import text as text_of
 from votesync_cli.views.top import board_changes, lines, spoken
-from votesync_cli.votes.events import Gathered, TurnView
-from votesync_cli.votes.rounds import RoundView, VoteView
-
-
-def a_round(index: int, ts: float, us: int = 1000, **votes: str) -> RoundView:
-    views = {int(node[1:]): VoteView(kind) for node, kind in votes.items()}
-    return RoundView(index, "aa", "written", 1, 0, ts, 3, 0, 60, {0: Gathered(3, 5)}, views, us)
+from votesync_cli.votes.events import TurnView
 
 
 def status(node: int, **more: Any) -> NodeStatus:
@@ -46,8 +40,7 @@ DELAY = {"id": 1, "kind": "delay", "from": [0], "to": [1], "amount": 40.0, "jitt
 
 
 def a_board() -> Board:
-    maker = LogMaker(3)
-    maker.elect(1)
+    maker = RunMaker(3, leader=1)
     maker.burst(3)
     maker.kill(2)
     maker.burst(4)
@@ -196,8 +189,7 @@ def test_old_rounds_are_omitted_on_a_small_screen():
 
 @pytest.mark.parametrize(("nodes", "height"), [(3, 24), (5, 24), (7, 24)])
 def test_the_last_events_are_visible_on_80_by_24(nodes, height):
-    maker = LogMaker(nodes)
-    maker.elect(1)
+    maker = RunMaker(nodes, leader=1)
     maker.burst(3)
     meter = Meter()
     meter.take(read(maker))

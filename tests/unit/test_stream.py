@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.votelog import EVENTS
-from tests.unit.votelog_maker import EPOCH
-from tests.unit.votes_reading import formed, labels, read, rounds
+from tests.unit.run_maker import EPOCH, RunMaker
+from tests.unit.votes_reading import labels, read, rounds
 from votesync_cli.votes.events import Gathered, Happening
 from votesync_cli.votes.stream import Selection
 
@@ -14,37 +14,38 @@ from votesync_cli.votes.stream import Selection
 
 
 def test_a_round_has_its_messages_votes_turns_and_bytes():
-    maker = formed()
-    made = maker.make()
-    maker.ballot(made)
-    yes = maker.votes(made, silent={3}, no={4})
-    maker.write(made, maker.decide(made, yes))
+    maker = RunMaker()
+    made = maker.propose()
+    maker.vote(made, silent={3}, no={4})
+    maker.decide(made)
+    maker.write(made)
     (view,) = rounds(read(maker))
     assert (view.round, view.term, view.leader, view.state) == (made.index, 1, 0, "written")
     assert view.messages == {node: Gathered(*row) for node, row in made.messages.items()}
     assert {node: vote.kind for node, vote in view.votes.items()} == {0: "yes", 1: "yes", 2: "yes", 3: "silent", 4: "no"}
     assert view.votes[4].reason == "session"
-    assert view.votes[1].us == 600
-    assert view.quorum_us == 750
+    assert view.votes[1].us == 700
+    assert view.quorum_us == 1200
     assert [turn.writer for turn in view.turns] == [turn[0] for turn in made.turns]
     assert (view.start, view.end, view.size) == (made.offset, made.offset + made.size, made.size)
     assert (view.attempts, view.stalls) == (1, 0)
 
 
 def test_a_vote_after_the_decision_is_late():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     (view,) = rounds(read(maker))
     assert [view.votes[node].kind for node in range(5)] == ["yes", "yes", "yes", "late", "late"]
-    assert view.votes[4].us == 2500
+    assert view.votes[4].us == 2200
 
 
 def test_a_vote_after_the_write_is_late_according_to_the_voters_log():
-    maker = formed(3)
-    made = maker.make()
-    maker.ballot(made)
-    maker.write(made, maker.decide(made, maker.votes(made, silent={2})))
-    maker.votes(made, silent={1})
+    maker = RunMaker(3)
+    made = maker.propose()
+    maker.vote(made, silent={2})
+    maker.decide(made)
+    maker.write(made)
+    maker.vote(made, silent={1})
     maker.burst()
     first, _ = rounds(read(maker))
     assert first.votes[2].kind == "late"
@@ -52,25 +53,19 @@ def test_a_vote_after_the_write_is_late_according_to_the_voters_log():
 
 
 def test_a_turn_that_stalls_is_written_by_the_leader():
-    maker = formed()
-    while True:
-        made = maker.make()
-        if made.turns[-1][0] != 0 and len(made.turns) > 1:
-            break
-    stalled = made.turns[-1][0]
-    maker.ballot(made)
-    maker.write(made, maker.decide(made, maker.votes(made)), stalls=stalled)
+    maker = RunMaker()
+    index = maker.round(1, 0, 3, stalls=3)
     items = read(maker)
     view = rounds(items)[-1]
     assert (view.attempts, view.stalls) == (2, 1)
-    assert view.turns[-1].owner == stalled
+    assert view.turns[-1].owner == 3
     assert view.turns[-1].writer == 0
     assert all(turn.stand_in is None for turn in view.turns[:-1])
-    assert labels(items).index("timeout@0") < labels(items).index(f"r{made.index}:written")
+    assert labels(items).index("timeout@0") < labels(items).index(f"r{index}:written")
 
 
 def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     maker.die_half_way(decided=True)
     maker.elect(2)
@@ -80,14 +75,14 @@ def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next():
     assert inherited.state == "written"
     assert (inherited.leader, inherited.term, inherited.finisher, inherited.finished_term) == (0, 1, 2, 2)
     assert inherited.inherited
-    assert inherited.quorum_us == 750
+    assert inherited.quorum_us == 1200
     order = labels(items)
     assert order.index("r2:written") < order.index("peer_down@1") < order.index("leader@2") < order.index("r3:written")
     assert order.index("r3:written") < order.index("r5:written")
 
 
 def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs():
-    maker = formed()
+    maker = RunMaker()
     maker.die_half_way(decided=False)
     maker.elect(1)
     maker.burst()
@@ -97,7 +92,7 @@ def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs():
 
 
 def test_an_unlogged_ballot_is_known_from_its_votes():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     maker.die_half_way(decided=False, logged=False)
     maker.elect(1)
@@ -109,7 +104,7 @@ def test_an_unlogged_ballot_is_known_from_its_votes():
 
 
 def test_a_round_proposed_again_in_a_higher_term_shows_both():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     maker.propose_in_vain(3)
     maker.elect(3)
@@ -122,20 +117,20 @@ def test_a_round_proposed_again_in_a_higher_term_shows_both():
 
 
 def test_an_unfinished_round_is_shown_at_the_end():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     maker.die_half_way(decided=True)
     assert [view.state for view in rounds(read(maker))] == ["written", "decided"]
-    vain = formed()
+    vain = RunMaker()
     vain.propose_in_vain()
     assert [view.state for view in rounds(read(vain))] == ["open"]
 
 
 def test_a_node_that_catches_up_was_silent_on_the_missed_rounds():
-    maker = formed()
+    maker = RunMaker()
     maker.kill(4)
     maker.burst(5)
-    maker.now += 60
+    maker.now += 60_000_000
     maker.start(4)
     maker.burst()
     items = read(maker)
@@ -145,11 +140,11 @@ def test_a_node_that_catches_up_was_silent_on_the_missed_rounds():
 
 
 def test_a_round_as_json_is_complete():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     shown = rounds(read(maker))[0].to_json()
     assert shown["event"] == "round"
-    assert shown["votes"]["0"] == {"vote": "yes", "us": 310}
+    assert shown["votes"]["0"] == {"vote": "yes", "us": 900}
     assert shown["bytes"] == shown["end"] - shown["start"]
     assert set(shown["messages"]) <= {"0", "1", "2"}
 
@@ -171,7 +166,7 @@ def test_a_round_as_json_is_complete():
     ],
 )
 def test_a_line_with_invalid_fields_is_skipped(broken):
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     events = [{"ts": EPOCH, "node": 1, **broken}, *maker.merged()]
     shown = rounds(read(maker, events))
@@ -182,7 +177,7 @@ def test_a_line_with_invalid_fields_is_skipped(broken):
 
 
 def test_a_selection_keeps_the_named_events():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     maker.kill(2)
     maker.elect(1)
@@ -202,7 +197,7 @@ def test_the_documentation_names_every_event_and_every_field():
     for event, fields in EVENTS.items():
         missing = [name for name in (event, *fields) if f"`{name}`" not in text]
         assert not missing, f"docs/VOTELOG.md does not name {missing} of {event}"
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     shown = rounds(read(maker))[0].to_json()
     assert not [name for name in shown if f"`{name}`" not in text]

@@ -6,8 +6,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.votelog_maker import EPOCH, LogMaker
-from tests.unit.votes_reading import formed, labels, read, rounds
+from tests.unit.run_maker import EPOCH, RunMaker
+from tests.unit.votes_reading import labels, read, rounds
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import Item
 from votesync_cli.votes.stream import VoteStream
@@ -19,7 +19,7 @@ def feed(stream: VoteStream, events, now: float = 0.0) -> None:
 
 
 def test_events_are_placed_between_rounds_regardless_of_clocks():
-    maker = formed(5, skew=(0.0, 90.0, -90.0, 3600.0, 0.0))
+    maker = RunMaker(5, skew=(0.0, 90.0, -90.0, 3600.0, 0.0))
     maker.burst(2)
     maker.kill(0)
     maker.elect(1)
@@ -33,32 +33,29 @@ def test_events_are_placed_between_rounds_regardless_of_clocks():
 
 
 def test_a_node_that_returns_in_an_old_term_is_placed_by_its_clock():
-    maker = formed()
+    maker = RunMaker()
     maker.burst()
     maker.kill(0)
     maker.elect(1)
-    maker.now += 5
+    maker.now += 5_000_000
     maker.start(0)
     order = labels(read(maker))
     assert order.index("leader@1") < len(order) - 1 - order[::-1].index("start@0")
 
 
 def test_times_are_correct_although_the_leaders_clock_is_skewed():
-    skew = [0.0, 0.0, 0.0]
-    maker = formed(3, skew=skew)
-    skew[0] = 3600.0
-    maker.say(0, "fault", fault="skew", detail={"kind": "skew", "amount": 3_600_000.0, "left_ms": 5000})
+    maker = RunMaker(3)
+    with maker.clock_ahead(0, left_ms=5000):
+        middle = maker.now
+        maker.burst(2)
     maker.burst(2)
-    skew[0] = 0.0
-    maker.say(0, "heal", fault="skew")
-    maker.burst(2)
-    assert all(EPOCH < item.ts <= EPOCH + maker.now for item in read(maker))
+    assert all(EPOCH < item.ts <= maker.ts for item in read(maker))
     begun_late = VoteStream(range(3))  # within the skew: nothing tells of it but its end
-    feed(begun_late, [event for event in maker.merged() if event["mono"] > 1e6 * maker.now / 2])
-    assert EPOCH < begun_late.close()[-1].ts <= EPOCH + maker.now
+    feed(begun_late, [event for event in maker.merged() if event["mono"] > middle])
+    assert EPOCH < begun_late.close()[-1].ts <= maker.ts
 
 
-def act(maker: LogMaker, action: str, node: int) -> None:
+def act(maker: RunMaker, action: str, node: int) -> None:
     """One step of a story; what cannot happen now does nothing."""
     node %= maker.nodes
     well = maker.leader in maker.alive and 2 * len(maker.alive) > maker.nodes
@@ -98,7 +95,7 @@ STORIES = st.lists(
 )
 @example(story=[("vain", 2), ("elect", 0), ("refuse", 0), ("die", 0)], size=5, skew=[], order=Random(0))
 def test_any_interleaving_of_the_logs_gives_the_same_stream(story, size, skew, order):
-    maker = formed(size, skew=skew)
+    maker = RunMaker(size, skew=skew)
     for action, node in story:
         act(maker, action, node)
     expected = read(maker)
@@ -126,7 +123,7 @@ def test_any_interleaving_of_the_logs_gives_the_same_stream(story, size, skew, o
 
 
 def test_the_stream_waits_for_a_dead_node_only_once():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     maker.kill(2)
     maker.burst(3)
@@ -141,7 +138,7 @@ def test_the_stream_waits_for_a_dead_node_only_once():
 
 
 def test_an_event_of_an_idle_cluster_is_not_held_back():
-    maker = formed(3)
+    maker = RunMaker(3)
     stream = VoteStream(range(3), hold_back=0.3)
     feed(stream, maker.merged(), now=1.0)
     assert stream.take(now=1.2) == []
@@ -149,7 +146,7 @@ def test_an_event_of_an_idle_cluster_is_not_held_back():
 
 
 def test_memory_is_bounded_if_a_log_never_arrives():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.logs[2].clear()
     stream = VoteStream(range(3), most=50)
     out: list[Item] = []
@@ -163,7 +160,7 @@ def test_memory_is_bounded_if_a_log_never_arrives():
 
 
 def test_the_stream_does_not_wait_for_a_node_known_to_be_down():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.kill(2)
     maker.burst()
     stream = VoteStream(range(3))
@@ -174,7 +171,7 @@ def test_the_stream_does_not_wait_for_a_node_known_to_be_down():
 
 
 def test_a_recreated_cluster_starts_again_at_round_one():
-    old, new = formed(3), formed(3, seed=2)
+    old, new = RunMaker(3), RunMaker(3)
     old.burst(4)
     new.burst(2)
     out = read(old, [*old.merged(), *new.merged()])
@@ -182,7 +179,7 @@ def test_a_recreated_cluster_starts_again_at_round_one():
 
 
 def test_logs_that_start_late_show_no_round_without_its_proposal():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst(3)
     events = maker.merged()
     decided = next(place for place, event in enumerate(events) if event["event"] == "decided")

@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from tests.unit import snapshot
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import RunMaker, story, verdict_rows
 from votesync_cli.insight.timeline.axis import Axis
 from votesync_cli.insight.timeline.diagram import EVERYTHING, STALE, DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.insight.timeline.shiviz import shiviz
@@ -78,8 +78,7 @@ def test_cuts_that_split_the_cluster_are_shown_as_a_partition():
     for number, (one, other) in enumerate((([0], [1, 2]), ([1, 2], [0]))):
         rule = {"id": number, "kind": "cut", "from": one, "to": other, "amount": 0.0, "jitter": 0.0, "left_ms": None}
         maker.say(0, "fault", fault="cut", detail=rule)
-    maker.now += 5000
-    maker.say(0, "heal", fault="cut")
+    maker.say(0, "heal", after=5000, fault="cut")
     (band,) = drawn(maker).bands
     assert (band.kind, band.text) == ("partition", "partition 0 / 1,2")
 
@@ -87,7 +86,7 @@ def test_cuts_that_split_the_cluster_are_shown_as_a_partition():
 def test_a_killed_node_is_down_until_it_restarts():
     maker = story()
     maker.now += 700_000
-    maker.say(4, "start", version=1, cluster="made", nodes=5, pid=2, last=6, writer="turns")
+    maker.start(4)
     (band,) = [band for band in drawn(maker).bands if band.kind == "down"]
     assert band.lane == 4
     assert band.end - band.start >= 700_000
@@ -102,11 +101,9 @@ def test_a_manually_paused_node_has_a_band():
 
 def test_a_node_that_is_dead_at_the_end_is_down_since_its_last_event():
     maker = RunMaker(3)
+    maker.say(0, "peer_down", after=5000, peer=2, reason="connection lost")
     maker.now += 5000
-    maker.say(0, "peer_down", peer=2, reason="connection lost")
-    maker.now += 5000
-    maker.round(maker.send("0", 0), no=2)
-    maker.logs[2] = maker.logs[2][:3]
+    maker.round(0, silent={2})
     assert [band.lane for band in drawn(maker).bands] == [2]
 
 
@@ -144,16 +141,10 @@ def test_the_diagram_is_available_as_json():
 # --- violations ---
 
 
-def verdict(line: int) -> list[str]:
-    example = {"what": "its time is less", "places": [{"line": line, "text": "Container 0 "}], "votes": []}
-    failed = {"rule": "order", "status": "FAIL", "detail": "", "violations": 2, "counterexample": example}
-    return [json.dumps(failed), json.dumps({"rule": "framing", "status": "PASS"}), json.dumps({"verdict": "FAIL"})]
-
-
 @pytest.mark.parametrize(("line", "index"), [(1, 2), (2, 2), (7, 2), (8, 3), (13, 4), (18, 6)])
 def test_a_violation_is_marked_at_the_round_of_its_line(line, index):
     maker = story()
-    picture, failed = drawn(maker), read_verdict(verdict(line))
+    picture, failed = drawn(maker), read_verdict(map(json.dumps, verdict_rows(line, violations=2)))
     mark(picture, maker.recording(), failed, maker.lines())
     (violation,) = picture.violations
     spell = next(spell for spell in picture.rounds if spell.round == index)
@@ -204,7 +195,7 @@ def test_the_svg_is_well_formed_and_has_every_arrow_and_every_lane():
 def test_no_labels_overlap_in_the_svg():
     maker = RunMaker(3)
     for number in range(6):
-        maker.round(maker.send(str(number % 3), number % 3))
+        maker.round(number % 3)
     picture = drawn(maker)
     picture.rounds = [spell._replace(end=spell.end + 9000) for spell in picture.rounds]  # the next one begins before it ends
     picture.violations = [Violation(f"rule-{n}", picture.rounds[1].start, picture.rounds[1].end, 3, "") for n in range(5)]

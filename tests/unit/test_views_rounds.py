@@ -8,7 +8,8 @@ import pytest
 from rich.console import Console
 
 from tests.unit import snapshot
-from tests.unit.votes_reading import formed, happening, read
+from tests.unit.run_maker import RunMaker
+from tests.unit.votes_reading import happening, read
 from votesync_cli.views.rounds import RoundTable, Sentences
 from votesync_cli.views.tail import TailTable
 from votesync_cli.views.terminal import PIPED, WHOLE
@@ -18,14 +19,14 @@ from votesync_cli.votes.text import count, duration, sparkline
 from votesync_cli.votes.wording import fold, sentence
 
 
-def story(nodes: int = 5) -> list[Item]:
+def story() -> list[Item]:
     """A bit of everything: rounds, a no, a stalled turn, a leader that dies half way, rounds proposed in vain, a restart."""
-    maker = formed(nodes)
+    maker = RunMaker()
     maker.burst(2)
-    maker.burst(1, no={nodes - 2})
-    maker.burst(1, stalls=nodes - 1)
+    maker.burst(1, no={3})
+    maker.round(4, 4, 3, stalls=4)
     maker.die_half_way(decided=True)
-    maker.now += 0.7
+    maker.now += 700_000
     maker.elect(2)
     maker.burst(2, silent={1})
     maker.propose_in_vain(2)
@@ -76,7 +77,7 @@ def test_every_symbol_has_a_distinct_ascii_replacement():
 @pytest.mark.parametrize("nodes", [1, 3, 7, 64])
 @pytest.mark.parametrize("width", [60, 80, 120, 200, 300])
 def test_rows_are_as_wide_as_their_header(nodes, width):
-    maker = formed(nodes)
+    maker = RunMaker(nodes)
     maker.burst(4)
     text = shown([item for item in read(maker) if isinstance(item, RoundView)], width, nodes)
     assert len(text.splitlines()) > 4
@@ -89,7 +90,7 @@ def test_a_sampled_table_says_so():
 
 
 def test_a_round_without_a_logged_proposal_is_marked():
-    maker = formed(3)
+    maker = RunMaker(3)
     maker.burst()
     maker.die_half_way(decided=False, logged=False)
     maker.elect(1)

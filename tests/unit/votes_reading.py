@@ -6,13 +6,13 @@ import json
 from collections.abc import Sequence
 
 from node_runtime.protocol.votelog import Event, encode
-from tests.unit.votelog_maker import EPOCH, LogMaker
-from votesync_cli.votes.events import Happening, LogReader
-from votesync_cli.votes.rounds import Item, RoundView
+from tests.unit.run_maker import EPOCH, RunMaker
+from votesync_cli.votes.events import Gathered, Happening, LogReader
+from votesync_cli.votes.rounds import Item, RoundView, VoteView
 from votesync_cli.votes.stream import VoteStream
 
 
-def read(maker: LogMaker, events: Sequence[Event] | None = None) -> list[Item]:
+def read(maker: RunMaker, events: Sequence[Event] | None = None) -> list[Item]:
     """The whole stream of finished logs."""
     stream = VoteStream(range(maker.nodes))
     out: list[Item] = []
@@ -38,8 +38,7 @@ def happening(kind: str, node: int = 1, term: int = 1, ts: float = EPOCH, **fiel
     return event
 
 
-def formed(nodes: int = 5, **more: object) -> LogMaker:
-    """A cluster with node 0 as its leader."""
-    maker = LogMaker(nodes, **more)
-    maker.elect(0)
-    return maker
+def a_round(index: int, ts: float = EPOCH, us: int = 1000, **votes: str) -> RoundView:
+    """A round of three messages that was written; `n2="late"` is the vote of node 2."""
+    views = {int(node[1:]): VoteView(kind) for node, kind in votes.items()}
+    return RoundView(index, "aa", "written", 1, 0, ts, 3, 0, 60, {0: Gathered(3, 5)}, views, us)

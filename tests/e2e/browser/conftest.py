@@ -1,14 +1,14 @@
 """The browser of these tests, and pages made of runs that `tests/unit/run_maker.py` makes up."""
 
-import json
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import ConsoleMessage, Page, sync_playwright
+from verify_maker import write_history
 
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import RunMaker, story, verdict_rows
 from votesync_cli.app import app
 
 Open = Callable[..., Page]
@@ -58,12 +58,7 @@ def make_page(directory: Path, maker: RunMaker, *options: str, verdict_line: int
     run, page = maker.keep(directory / "run"), directory / "timeline.html"
     arguments = ["timeline", "--run", str(run), "--html", str(page), *options]
     if verdict_line is not None:
-        places = [{"line": verdict_line, "text": "Container 3 "}]
-        shown = {"what": "its time is less than that of the block above", "places": places, "votes": []}
-        rows = [{"rule": "order", "status": "FAIL", "detail": "", "counterexample": shown}, {"verdict": "FAIL"}]
-        verdict = directory / "verdict.jsonl"
-        verdict.write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
-        arguments += ["--verdict", str(verdict)]
+        arguments += ["--verdict", str(write_history(directory / "verdict.jsonl", verdict_rows(verdict_line)))]
     assert app(arguments, standalone_mode=False) == 0
     return page
 

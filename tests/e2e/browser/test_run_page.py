@@ -107,7 +107,7 @@ def test_without_a_verdict_it_does_not_claim_success(open_page, tmp_path):
 def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_path):
     maker = RunMaker()
     for number in range(100):
-        maker.round(maker.send(str(number % 5), number % 5), maker.send(str((number + 2) % 5), (number + 2) % 5))
+        maker.round(number % 5, (number + 2) % 5)
         maker.now += 1_000_000
     page = open_page(make_page(tmp_path, maker).as_uri())
     page.keyboard.press("l")
