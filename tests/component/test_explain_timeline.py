@@ -11,8 +11,6 @@ import termios
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -20,8 +18,6 @@ from tests import cli
 from tests.unit.run_maker import RunMaker, story
 from tests.waiting import LIMIT
 from votesync_cli.runs import store
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture
@@ -178,8 +174,7 @@ def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(
     """The logs are read one after the other: that of a follower has votes on newer rounds."""
     maker = story()
     for index in range(7, 20):
-        vote: dict[str, Any] = {"first": index, "round": index, "digest": f"new{index}", "ok": True, "reason": "yes"}
-        maker.say(4, "vote", at=maker.now + index, **vote, persist_us=300)
+        maker.say(4, "vote", after=1, first=index, round=index, digest=f"new{index}", ok=True, reason="yes", persist_us=300)
     run = maker.keep(tmp_path / "run")
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
 
@@ -200,7 +195,7 @@ def test_an_invalid_verdict_is_rejected(run, tmp_path):
 def test_a_terminal_gets_a_scrollable_view_and_is_restored_after_q_or_a_signal(run, number, code):
     leading, following = pty.openpty()
     before = termios.tcgetattr(following)
-    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "NO_COLOR": "", "PYTHONPATH": str(ROOT)}
+    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "80", "LINES": "12", "NO_COLOR": "", "PYTHONPATH": str(cli.ROOT)}
     command = [sys.executable, "-m", "votesync_cli", "timeline", "--run", str(run)]
     process = subprocess.Popen(command, stdin=following, stdout=following, stderr=following, env=environment)
     try:

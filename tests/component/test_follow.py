@@ -6,11 +6,11 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from node_runtime.protocol.votelog import encode
+from tests.cli import ROOT, python
 from tests.unit.run_maker import RunMaker, story
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
@@ -138,7 +138,6 @@ from votesync_cli.common import Common
 from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
-from tests.waiting import LIMIT
 
 def lines():
     yield from made()
@@ -153,11 +152,9 @@ sys.exit(verbs._run(verb, Common(), {}))
 
 
 def test_json_into_head_ends_even_without_new_lines():
-    root = Path(__file__).resolve().parents[2]
     with subprocess.Popen(
-        [sys.executable, "-c", FOLLOWER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=root, text=True
+        [sys.executable, "-c", FOLLOWER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=ROOT, text=True
     ) as process:
-        assert process.stderr is not None
         first = json.loads(process.stdout.readline())
         assert first["event"] == "start"
         process.stdout.close()
@@ -170,7 +167,4 @@ def test_a_recorded_run_ends_quietly_on_a_closed_pipe(tmp_path):
     reading, writing = os.pipe()
     os.close(reading)
     with os.fdopen(writing, "wb") as gone:
-        command = [sys.executable, "-m", "votesync_cli", "tail", "--run", str(run), "--json"]
-        root = Path(__file__).resolve().parents[2]
-        done = subprocess.run(command, stdout=gone, stderr=subprocess.PIPE, cwd=root, timeout=LIMIT, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+        assert python("-m", "votesync_cli", "tail", "--run", run, "--json", stdout=gone).stderr == ""

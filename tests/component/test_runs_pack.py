@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.blocks import render_round
+from node_runtime.protocol.blocks import native_block, render_round
 from tests.unit.run_maker import story
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
@@ -92,8 +92,6 @@ def test_a_journal_is_copied_without_its_unused_space(tmp_path):
 
 @pytest.mark.parametrize("step", [1, 7, 56, 57, 100_000])
 def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step):
-    from node_runtime.protocol.blocks import native_block
-
     blocks = [native_block(node, str(node), 5, f"Container {'#' * 56}") for node in range(3)]
     data = render_round(blocks) + render_round(blocks[:1]) + blocks[0]
     count = LineCounter([BLOCK_START, ROUND_END])
@@ -233,27 +231,13 @@ def test_many_headers_do_not_fill_the_memory(tmp_path, is_chain):
     assert peak < 2 << 20
 
 
-NO_ARCHIVE = {  # named: a packed one holds the time, and every worker must call its tests the same
-    "empty": b"",
-    "text": b"no archive",
-    "no tar": gzip.compress(b"no tar"),
-    "cut": gzip.compress(bytes(10240))[:20],
-}
-
-
-@pytest.mark.parametrize("data", NO_ARCHIVE.values(), ids=NO_ARCHIVE.keys())
-def test_other_files_are_not_accepted_as_archives(tmp_path, data):
-    (tmp_path / "x.tar.gz").write_bytes(data)
-    with pytest.raises(UsageError, match="is not an archive of a votesync run"):
-        unpacked(tmp_path / "x.tar.gz")
-
-
-def test_a_truncated_or_damaged_archive_is_rejected(run, tmp_path):
+def test_a_truncated_or_damaged_archive_and_any_other_file_are_rejected(run, tmp_path):
     pack_run(run, tmp_path / "run.tar.gz", force=False)
     whole = (tmp_path / "run.tar.gz").read_bytes()
     flipped = whole[:-6] + bytes([whole[-6] ^ 1]) + whole[-5:]
     longer = gzip.compress(gzip.decompress(whole) + b"more")
-    for data in (whole[: len(whole) // 2], whole[:-9], flipped, longer):
+    others = b"", b"no archive", gzip.compress(b"no tar"), gzip.compress(bytes(10240))[:20]
+    for data in (whole[: len(whole) // 2], whole[:-9], flipped, longer, *others):
         (tmp_path / "cut.tar.gz").write_bytes(data)
         with pytest.raises(UsageError, match="is not an archive of a votesync run"):
             unpacked(tmp_path / "cut.tar.gz")

@@ -191,7 +191,7 @@ class RunMaker:
 
     # --- whole rounds ---
 
-    def burst(self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **voters) -> None:
+    def burst(self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **voters) -> list[Made]:
         """Some rounds, all stages of them overlapping: proposed one after the other, then decided, then written."""
         made = [self.propose(rows) for _ in range(rounds)]
         for each in made:
@@ -199,16 +199,16 @@ class RunMaker:
             self.decide(each)
         for each in made:
             self.write(each, stalls)
+        return made
 
     def round(self, *messages: int | Row, **trouble) -> int:
         """One round, which is acknowledged: of messages that were sent before, or that the clients of these nodes send now."""
         rows = [self.send(message) if isinstance(message, int) else message for message in messages]
-        offset = len(self.file)
-        self.burst(1, rows, **trouble)
+        (made,) = self.burst(1, rows, **trouble)
         for _, session, _, text in rows:
             self.now += 150
-            self.note(session, "ok", seq=int(text), round=self.index, offset=offset)
-        return self.index
+            self.note(session, "ok", seq=int(text), round=made.index, offset=made.offset)
+        return made.index
 
     def die_half_way(self, *, decided: bool, logged: bool = True) -> None:
         """The leader dies with a round proposed (its ballot in its log or not), perhaps decided, not written."""

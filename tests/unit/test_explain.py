@@ -9,7 +9,6 @@ from tests.unit import snapshot
 from tests.unit.run_maker import RunMaker, story
 from votesync_cli.insight.explain import Explanation, build_explanation
 from votesync_cli.insight.lookup import explain_line, explain_message
-from votesync_cli.views import terminal  # noqa: F401 - registers the signs in ASCII
 from votesync_cli.views.page import text, words
 from votesync_cli.votes.blocks import Wanted, find_round
 from votesync_cli.votes.recording import read_recording
@@ -88,8 +87,7 @@ def test_the_writer_and_the_granting_node_are_named():
 
 
 def test_a_manually_paused_writer_is_named():
-    maker = story()
-    recording = maker.recording()
+    recording = story().recording()
     stalled = recording.traces[4].timeouts[0].t
     recording.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
     explanation = build_explanation("r4", recording, recording.traces[4], None, None)
@@ -99,8 +97,7 @@ def test_a_manually_paused_writer_is_named():
 def test_a_stale_writer_is_explained_as_harmless():
     maker = story()
     position = maker.recording().traces[4].written[0].position
-    late = maker.now + 1_000_000
-    maker.say(3, "turn", term=1, at=late, round=4, attempt=0, turns=[[0, 0, position]], position=position)
+    maker.say(3, "turn", term=1, after=1_000_000, round=4, attempt=0, turns=[[0, 0, position]], position=position)
     explanation = answer(maker, Wanted(message=("3", 2)))
     assert any("stale permission" in step.text and step.node == 3 for step in explanation.steps)
     assert next(step.text for step in explanation.steps if step.kind == "wrote").startswith("node 0")

@@ -10,15 +10,14 @@ from tests.unit.votes_reading import labels, read, rounds
 from votesync_cli.votes.events import Gathered, Happening
 from votesync_cli.votes.stream import Selection
 
+DOCS = (Path(__file__).parents[2] / "docs" / "VOTELOG.md").read_text("utf-8")
+
 # --- what one round tells ---
 
 
 def test_a_round_has_its_messages_votes_turns_and_bytes():
     maker = RunMaker()
-    made = maker.propose()
-    maker.vote(made, silent={3}, no={4})
-    maker.decide(made)
-    maker.write(made)
+    (made,) = maker.burst(silent={3}, no={4})
     (view,) = rounds(read(maker))
     assert (view.round, view.term, view.leader, view.state) == (made.index, 1, 0, "written")
     assert view.messages == {node: Gathered(*row) for node, row in made.messages.items()}
@@ -41,10 +40,7 @@ def test_a_vote_after_the_decision_is_late():
 
 def test_a_vote_after_the_write_is_late_according_to_the_voters_log():
     maker = RunMaker(3)
-    made = maker.propose()
-    maker.vote(made, silent={2})
-    maker.decide(made)
-    maker.write(made)
+    (made,) = maker.burst(silent={2})
     maker.vote(made, silent={1})
     maker.burst()
     first, _ = rounds(read(maker))
@@ -139,7 +135,7 @@ def test_a_node_that_catches_up_was_silent_on_the_missed_rounds():
     assert order.index("r6:written") < len(order) - 1 - order[::-1].index("start@4") < order.index("r7:written")
 
 
-def test_a_round_as_json_is_complete():
+def test_a_round_as_json_is_complete_and_documented():
     maker = RunMaker(3)
     maker.burst()
     shown = rounds(read(maker))[0].to_json()
@@ -147,6 +143,7 @@ def test_a_round_as_json_is_complete():
     assert shown["votes"]["0"] == {"vote": "yes", "us": 900}
     assert shown["bytes"] == shown["end"] - shown["start"]
     assert set(shown["messages"]) <= {"0", "1", "2"}
+    assert not [name for name in shown if f"`{name}`" not in DOCS]
 
 
 # --- bad lines ---
@@ -193,11 +190,6 @@ def test_a_selection_keeps_the_named_events():
 
 
 def test_the_documentation_names_every_event_and_every_field():
-    text = (Path(__file__).parents[2] / "docs" / "VOTELOG.md").read_text("utf-8")
     for event, fields in EVENTS.items():
-        missing = [name for name in (event, *fields) if f"`{name}`" not in text]
+        missing = [name for name in (event, *fields) if f"`{name}`" not in DOCS]
         assert not missing, f"docs/VOTELOG.md does not name {missing} of {event}"
-    maker = RunMaker(3)
-    maker.burst()
-    shown = rounds(read(maker))[0].to_json()
-    assert not [name for name in shown if f"`{name}`" not in text]

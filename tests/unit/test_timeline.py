@@ -62,7 +62,7 @@ def test_a_stalled_writer_holds_the_permission_until_it_is_granted_again():
 
 def test_a_stale_write_is_shown_as_harmless():
     maker = story()
-    maker.say(3, "turn", term=1, at=maker.now + 1_000_000, round=4, attempt=0, turns=[[0, 454, 513]], position=513)
+    maker.say(3, "turn", term=1, after=1_000_000, round=4, attempt=0, turns=[[0, 454, 513]], position=513)
     assert [(mark.lane, mark.round) for mark in drawn(maker).marks if mark.stale] == [(3, 4)]
     assert STALE in text(drawn(maker))
     assert "stale write, harmless" in "".join(svg(drawn(maker), "t"))

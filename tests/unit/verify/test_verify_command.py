@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from verify_maker import closed, file_of, good_rounds, write_histories
+from verify_maker import closed, file_of, good_rounds, write_histories, write_output
 from votes_maker import NODES, logs_of
 
 from node_runtime.disk.shared_file import MARK_DIR
@@ -20,23 +20,17 @@ from votesync_cli.verify.promises import PROMISES, RULES, promise_of
 ROUNDS = good_rounds(10, sessions=NODES)
 
 
-def run(directory: Path, *arguments: str, code: int | None = 0):
-    return votesync(directory, "verify", *arguments, code=code)
-
-
-def put(directory: Path, data: bytes) -> str:
-    path = directory / "output.txt"
-    path.write_bytes(data)
-    return str(path)
+def run(directory: Path, *arguments: object, code: int | None = 0):
+    return votesync(directory, "verify", *map(str, arguments), code=code)
 
 
 def test_exit_code_0_if_all_rules_hold(tmp_path):
-    out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 4 of 11 rules; 7 were not checked (50 blocks in 10 rounds)" in out
 
 
 def test_exit_code_1_for_a_violation(tmp_path):
-    out = run(tmp_path, put(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
+    out = run(tmp_path, write_output(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
     assert "violates order" in out
     assert f"Broken promise: {PROMISES['order']}." in out
 
@@ -50,11 +44,11 @@ def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
 
 
 def test_exit_code_2_for_an_invalid_option(tmp_path):
-    run(tmp_path, put(tmp_path, b""), "--nonsense", code=2)
+    run(tmp_path, write_output(tmp_path, b""), "--nonsense", code=2)
 
 
 def test_exit_code_3_for_an_empty_file(tmp_path):
-    out = run(tmp_path, put(tmp_path, b""), code=3).stdout
+    out = run(tmp_path, write_output(tmp_path, b""), code=3).stdout
     assert "is empty, so there is nothing to check" in out
 
 
@@ -62,19 +56,19 @@ def test_exit_code_4_for_an_unreadable_file(tmp_path):
     for name in (str(tmp_path / "none.txt"), str(tmp_path)):
         done = run(tmp_path, name, code=4)
         assert (done.stdout, name in done.stderr) == ("", True)
-    assert "nowhere" in run(tmp_path, put(tmp_path, b""), "--history", "nowhere", code=4).stderr
+    assert "nowhere" in run(tmp_path, write_output(tmp_path, b""), "--history", "nowhere", code=4).stderr
 
 
 def test_the_default_is_the_projects_file(tmp_path):
     (tmp_path / "shared_data").mkdir()
-    put(tmp_path / "shared_data", file_of(ROUNDS))
+    write_output(tmp_path / "shared_data", file_of(ROUNDS))
     run(tmp_path)
 
 
 def test_histories_next_to_the_file_are_found(tmp_path):
     (tmp_path / "history").mkdir()
     write_histories(tmp_path / "history", ROUNDS)
-    out = run(tmp_path, put(tmp_path, file_of(ROUNDS))).stdout
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
     assert "passes 8 of 11 rules; not checked: one-writer, majority, agreement" in out
 
 
@@ -85,12 +79,12 @@ def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
     together = tmp_path / "all.txt"
     together.write_bytes(b"".join(path.read_bytes() for path in sorted((tmp_path / "logs").iterdir())))
     for place in (tmp_path / "logs", together):
-        out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--votes", str(place)).stdout
+        out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--votes", str(place)).stdout
         assert "passes 6 of 11 rules" in out
 
 
 def test_json_lines(tmp_path):
-    out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--json").stdout
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--json").stdout
     lines = [json.loads(line) for line in out.splitlines()]
     assert len(lines) == 12
     assert lines[-1]["verdict"] == "PASS"
@@ -110,7 +104,7 @@ def test_json_lines(tmp_path):
 )
 def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     write_histories(tmp_path, ROUNDS)
-    file = put(tmp_path, change(file_of(ROUNDS).decode()))
+    file = write_output(tmp_path, change(file_of(ROUNDS).decode()))
     out = run(tmp_path, file, "--history", str(tmp_path)).stdout
     assert f"This copy has {difference}, and is judged" in out
     assert "passes 8 of 11 rules" in out
@@ -120,12 +114,12 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
 
 def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
     text = closed((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
-    out = run(tmp_path, put(tmp_path, text), code=1).stdout
+    out = run(tmp_path, write_output(tmp_path, text), code=1).stdout
     assert "violates order (" in out
 
 
 def test_self_test(tmp_path):
-    out = run(tmp_path, put(tmp_path, file_of(ROUNDS)), "--self-test").stdout
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--self-test").stdout
     assert "MISSED" not in out
 
 
@@ -133,7 +127,7 @@ def test_memory_does_not_grow_with_the_file(tmp_path):
     peaks = []
     for count in (6_000, 60_000):
         rounds = (closed((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
-        path = Path(put(tmp_path, b"".join(rounds)))
+        path = write_output(tmp_path, b"".join(rounds))
         tracemalloc.start()
         assert check(path, Evidence()).exit_code == 0
         peaks.append(tracemalloc.get_traced_memory()[1])
@@ -147,7 +141,7 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
     for place in (kept / "history", other):
         place.mkdir(parents=True)
         write_histories(place, ROUNDS)
-    put(kept, file_of(ROUNDS[:-1]))
+    write_output(kept, file_of(ROUNDS[:-1]))
     at = datetime(2026, 11, 24, tzinfo=UTC)
     sizes = {path.name: 0 for path in other.iterdir()}
     store.write_run(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from verify_maker import file_of, verdicts
+from verify_maker import file_of, verdicts, write_output
 
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.self_test import self_test
@@ -52,7 +52,6 @@ def test_the_rule_is_left_out_where_the_nodes_share_one_file(tmp_path):
 
 
 def test_the_self_test_damages_a_copy(tmp_path):
-    path = tmp_path / "output.txt"
-    path.write_bytes(file_of(ROUNDS))
+    path = write_output(tmp_path, file_of(ROUNDS))
     result = self_test(path, Evidence(copies={0: path, 1: path, 2: path}))
     assert (result.rows[-1]["damage"], result.rows[-1]["caught"]) == ("a copy has a different byte", ("copies",))

@@ -5,14 +5,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from verify_maker import Row, closed, failed, file_of, verdicts
+from verify_maker import Row, closed, failed, file_of, passed, verdicts, write_output
 
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.verify.verdict import Status
 
 ROUNDS: list[list[Row]] = [[(0, "till:1", 50 + n, f"{n} €"), (1, "till:2", 60 + n, f"{n} €")] for n in range(1, 9)]
-HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
 
 
 def sent(session: str, seq: int, text: str, node: int = 0, time: int = 0, **more: Any) -> dict[str, Any]:
@@ -37,10 +36,6 @@ def put(path: Path, *lines: dict[str, Any]) -> Path:
     """As another language spells JSON: with blanks, escapes and its own order of fields."""
     path.write_text("".join(json.dumps(dict(reversed(line.items()))) + "\n" for line in lines), "utf-8")
     return path
-
-
-def passed(rules: dict[str, Verdict]) -> bool:
-    return [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_several_sessions_in_a_file(tmp_path):
@@ -187,8 +182,7 @@ def test_promise_5_holds_for_a_message_that_was_sent_again_with_a_new_time(tmp_p
 def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(tmp_path):
     """By the place in the history, for its clock may be anybody's."""
     lines = [begins("a", boot="mine"), sent("a", 1, "x"), answer("a", 1), sent("a", 2, "y"), answer("a", 2)]
-    path, output = put(tmp_path / "h.jsonl", *lines), tmp_path / "output.txt"
-    output.write_bytes(closed((0, "a", 51, "x")))
+    path, output = put(tmp_path / "h.jsonl", *lines), write_output(tmp_path, closed((0, "a", 51, "x")))
     sizes = [0, *(len(json.dumps(line)) + 1 for line in lines)]
     reports = [check(output, Evidence(read_histories([path], {path: sum(sizes[:end])}))) for end in range(1, 7)]
     assert [bool(report.failed) for report in reports] == [False] * 5 + [True]

@@ -2,6 +2,7 @@
 
 import pytest
 from verify_maker import (
+    HISTORY_RULES,
     Row,
     blocks,
     closed,
@@ -9,6 +10,7 @@ from verify_maker import (
     file_of,
     good_rounds,
     history_lines,
+    passed,
     report,
     verdicts,
     write_histories,
@@ -18,26 +20,19 @@ from verify_maker import (
 from votesync_cli.verify.history import NEVER, read_histories
 from votesync_cli.verify.verdict import Status
 
-HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
 ROUNDS = good_rounds(40)
 BLOCK = blocks((1, "1", 1029, "20"))
 
 
-def test_a_good_run_passes(tmp_path):
-    rules = verdicts(tmp_path, file_of(ROUNDS), write_histories(tmp_path, ROUNDS))
-    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+@pytest.mark.parametrize("rounds", [ROUNDS, [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]])
+def test_a_good_run_passes(tmp_path, rounds):
+    assert passed(verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds)))
 
 
 def test_without_histories_the_rules_name_the_missing_evidence(tmp_path):
     rules = verdicts(tmp_path, file_of(ROUNDS))
     assert {rules[rule].status for rule in HISTORY_RULES} == {Status.NOT_CHECKED}
     assert "--history" in rules["no-loss"].needs
-
-
-def test_non_numeric_texts_pass(tmp_path):
-    rounds: list[list[Row]] = [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]
-    rules = verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds))
-    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
 
 
 def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path):
@@ -186,8 +181,7 @@ def test_a_killed_client_continues_the_same_history(tmp_path):
     again = {"event": "begin", "session": "1", "from": 1, "to": 40, "boot": "b", "mono": 1, "ts": 3.0}
     resend = {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 1, "mono": 7}
     path = write_history(tmp_path / "h.jsonl", [*lines[:middle], again, resend, *lines[middle:]])
-    rules = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
-    assert [rules[rule].status for rule in HISTORY_RULES] == [Status.PASS] * 4
+    assert passed(verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path]))
 
 
 def test_numbers_used_by_another_program_are_not_checked(tmp_path):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from verify_maker import blocks, closed, file_of, good_rounds, verdicts
+from verify_maker import blocks, closed, file_of, good_rounds, verdicts, write_output
 
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
@@ -96,8 +96,7 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
 
 def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahead(tmp_path):
     rounds = five(tmp_path, synced=10)
-    path = tmp_path / "output.txt"
-    path.write_bytes(file_of(ROUNDS))
+    path = write_output(tmp_path, file_of(ROUNDS))
     evidence = Evidence(journals=journal_dirs(tmp_path))
     assert isinstance(self_test(path, evidence, rounds[5].end), Answer)
     path.write_bytes(file_of(ROUNDS)[:-1])

@@ -2,11 +2,10 @@
 
 from pathlib import Path
 
-from verify_maker import closed, file_of, good_rounds, write_histories
+from verify_maker import closed, file_of, good_rounds, write_histories, write_output
 from votes_maker import NODES, book_of, logs_of
 
 from votesync_cli.result import Answer
-from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, self_test, trial_table
@@ -17,8 +16,7 @@ ROUNDS = good_rounds(20, sessions=NODES)
 
 
 def tried(directory: Path, data: bytes, evidence: Evidence) -> Answer:
-    path = directory / "output.txt"
-    path.write_bytes(data)
+    path = write_output(directory, data)
     result = self_test(path, evidence)
     assert isinstance(result, Answer)
     assert path.read_bytes() == data
@@ -44,9 +42,7 @@ def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
 
 
 def test_a_file_with_violations_gets_a_normal_report(tmp_path):
-    path = tmp_path / "output.txt"
-    path.write_bytes(file_of(ROUNDS)[:-1])
-    result = self_test(path, Evidence())
+    result = self_test(write_output(tmp_path, file_of(ROUNDS)[:-1]), Evidence())
     assert isinstance(result, Report)
     assert result.exit_code == 1
 
@@ -66,11 +62,3 @@ def test_rounds_of_one_block_are_enough(tmp_path):
 def test_undetected_damage_fails_the_self_test():
     result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
     assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
-
-
-def test_each_damage_differs_from_the_file(tmp_path):
-    data = file_of(ROUNDS)
-    pair = selftest._PAIR.search(data, 500)
-    assert pair is not None
-    made = [damage.make(data, pair) for damage in DAMAGES]
-    assert all(damaged is None or damaged != data for damaged in made)

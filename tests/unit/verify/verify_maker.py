@@ -12,6 +12,7 @@ from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 Row = tuple[int, str, int, str]  # node, session, time, text
+HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
 
 
 def blocks(*rows: Row) -> bytes:
@@ -53,16 +54,20 @@ def history_lines(rounds: list[list[Row]], session: str) -> list[dict[str, Any]]
 
 def write_histories(directory: Path, rounds: list[list[Row]]) -> list[Path]:
     """One history file a session."""
-    paths = []
-    for session in sorted({row[1] for rows in rounds for row in rows}):
-        paths.append(write_history(directory / f"client_{session}.jsonl", history_lines(rounds, session)))
-    return paths
+    sessions = sorted({row[1] for rows in rounds for row in rows})
+    return [write_history(directory / f"client_{session}.jsonl", history_lines(rounds, session)) for session in sessions]
 
 
 def write_history(path: Path, lines: list[dict[str, Any]]) -> Path:
     """One history file, in the client's own spelling."""
     path.write_text("".join(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n" for line in lines), "utf-8")
     return path
+
+
+def write_output(directory: Path, data: bytes) -> Path:
+    """The shared file."""
+    (directory / "output.txt").write_bytes(data)
+    return directory / "output.txt"
 
 
 def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> dict[str, Verdict]:
@@ -72,11 +77,14 @@ def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, 
 
 def report(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> Report:
     """The report on a file."""
-    path = directory / "output.txt"
-    path.write_bytes(data)
-    return check(path, Evidence(read_histories(histories) if histories else None, **evidence))
+    return check(write_output(directory, data), Evidence(read_histories(histories) if histories else None, **evidence))
 
 
 def failed(rules: dict[str, Verdict]) -> set[str]:
     """The rules that failed."""
     return {rule for rule, verdict in rules.items() if verdict.status is Status.FAIL}
+
+
+def passed(rules: dict[str, Verdict]) -> bool:
+    """Whether all rules that need histories passed."""
+    return {rules[rule].status for rule in HISTORY_RULES} == {Status.PASS}
