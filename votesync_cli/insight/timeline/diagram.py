@@ -235,7 +235,10 @@ class _DiagramBuilder:
         for trace in traces.values():
             self._round(trace)
         self._elections(inside)
-        out.bands = [band for band in self._bands() if band is not None]
+        for band in self._bands():
+            if band.start <= self._end and band.end >= self._start:
+                start, end = max(band.start, self._start), min(band.end, self._end)
+                out.bands.append(band._replace(start=start - self._start, end=end - self._start))
         if len(self._lane) > out.nodes:
             self._clients(traces)
         out.arrows.sort(key=lambda arrow: arrow.t)
@@ -318,8 +321,8 @@ class _DiagramBuilder:
             elif isinstance(event, Follow) and won is not None and won.node != event.node:
                 self._arrow("leads", (won.node, min(won.t, event.t)), here, None, won, event)
 
-    def _bands(self) -> Iterator[Band | None]:
-        """Faults until they were healed, and nodes that were down or paused."""
+    def _bands(self) -> Iterator[Band]:
+        """Faults until they were healed, and nodes that were down or paused, with times on the axis of the run."""
         at_work: dict[tuple[int, str], list[Fault]] = {}
         last: dict[int, Event] = {}
         lost: dict[int, int] = {}  # when each node was lost last
@@ -342,28 +345,20 @@ class _DiagramBuilder:
         frozen = {node for _, until, node in self._recording.paused if until >= self._end}  # others lose those, too
         gone = [e for e in last.values() if isinstance(e, Stop) or (lost.get(e.node, -1) >= e.t and e.node not in frozen)]
         left += [self._down(event, self._end) for event in gone]
-        yield from (band and band._replace(is_open=True) for band in left)
+        yield from (band._replace(is_open=True) for band in left)
         for since, until, node in self._recording.paused:
-            band = self._band(node, since, until, "paused", f"node {node} was paused manually")
-            yield band and band._replace(is_open=until >= self._end)
+            if node in self._lane:
+                yield Band(self._lane[node], since, until, "paused", f"node {node} was paused manually", (), until >= self._end)
 
-    def _fault(self, faults: Sequence[Fault], until: int) -> Band | None:
+    def _fault(self, faults: Sequence[Fault], until: int) -> Band:
         """Simultaneous faults of one kind at a node."""
         rules = [fault.detail for fault in faults if fault.detail.kind not in INNER_KINDS]
         links = sorted({(source, target) for rule in rules for source in rule.sources for target in rule.targets})
-        band = self._band(faults[0].node, faults[0].t, until, *faults_phrase(faults))
-        return band and band._replace(links=tuple(links))
+        return Band(self._lane[faults[0].node], faults[0].t, until, *faults_phrase(faults), tuple(links))
 
-    def _down(self, last: Event, until: int) -> Band | None:
+    def _down(self, last: Event, until: int) -> Band:
         text = f"node {last.node} was down: it logged nothing until its next start"
-        return self._band(last.node, last.t, until, "down", text)
-
-    def _band(self, node: int, since: int, until: int, kind: str, text: str) -> Band | None:
-        """The visible part of a band, if any."""
-        if since > self._end or until < self._start or node not in self._lane:
-            return None
-        start, end = max(since, self._start) - self._start, min(until, self._end) - self._start
-        return Band(self._lane[node], start, end, kind, text)
+        return Band(self._lane[last.node], last.t, until, "down", text)
 
     def _clients(self, traces: Mapping[int, RoundTrace]) -> None:
         """Draw what the clients did, and sort all marks by time again."""
