@@ -84,10 +84,9 @@ class Film {
       look.isWritten = scene.state === "written" && ms >= Math.max(this.from, ...this.holds.map((hold) => hold.b));
       look.coming = ms < this.from && !this.hasClients ? ms / this.from : null;
     } else if (scene.kind === "election") {
-      const won = scene.text.includes("leads");
       for (const arrow of arrived(["elects"])) look.votes.add(arrow.from);
       for (const node of scene.nodes) look.votes.add(node);
-      look.isDecided = won && (look.votes.size > run.nodes >> 1 || ms >= this.finish);
+      look.isDecided = scene.isWon && (look.votes.size > run.nodes >> 1 || ms >= this.finish);
       look.leader = look.isDecided ? scene.nodes[0] : null;
       look.term = scene.term;
       look.candidates = look.isDecided ? [] : scene.nodes;
@@ -110,8 +109,4 @@ class Film {
     return this.holds.filter((hold) => hold.b <= ms).reduce((most, hold) => Math.max(most, hold.upto + 1), 0);
   }
 }
-const films = new WeakMap();
-const filmOf = (scene) => {
-  if (!films.has(scene)) films.set(scene, new Film(scene));
-  return films.get(scene);
-};
+const filmOf = (scene) => (scene.film ??= new Film(scene));

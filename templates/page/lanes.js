@@ -201,7 +201,7 @@ const lanes = {
     const { ink } = this,
       x = this.x(moment.start);
     if (isNear) for (const arrow of moment.arrows) this.arrow(arrow, moment.start);
-    if (moment.kind === "election" && moment.text.includes("leads")) {
+    if (moment.isWon) {
       const lane = moment.nodes[0];
       this.mark("leader", moment.end, lane, 6);
       const left = Math.min(this.width - 56, this.x(moment.end) + 4);

@@ -67,6 +67,7 @@ class Round {
 class Moment {
   constructor([start, took, kind, nodes, term, text, arrows]) {
     Object.assign(this, { start, end: start + took, kind, nodes, term, text, arrows: inFives(arrows), holds: [] });
+    this.isWon = kind === "election" && text.includes("leads");
   }
 }
 
@@ -128,9 +129,6 @@ const run = {
     this.end = Math.max(1, this.end, end ?? 0, ...this.scenes.slice(-50).map((scene) => scene.end));
   },
   // --- what was true at a time ---
-  electionAt(t) {
-    return this.moments.findLast((moment) => moment.kind === "election" && moment.end <= t && moment.text.includes("leads"));
-  },
   sceneAt(t) {
     return this.scenes[Math.max(0, after(this.scenes, t) - 1)];
   },
@@ -155,7 +153,7 @@ const run = {
       for (const [a, b] of band.links)
         links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
     }
-    const elected = this.electionAt(t),
+    const elected = this.moments.findLast((moment) => moment.isWon && moment.end <= t),
       round = this.roundBefore(t);
     const isNewer = round && round.leader !== null && (!elected || round.term >= elected.term);
     const leader = isNewer ? round.leader : elected ? elected.nodes[0] : null;

@@ -36,7 +36,7 @@ const sentences = {
   election(moment, look) {
     const who = first(nodesText(moment.nodes)),
       needed = (run.nodes >> 1) + 1;
-    if (!moment.text.includes("leads")) return `${first(moment.text)}.`;
+    if (!moment.isWon) return `${first(moment.text)}.`;
     if (look.isDecided) return `${who} has ${number(needed)} of ${number(run.nodes)} votes, and leads term ${moment.term}.`;
     return `${who} has heard of no leader for too long. It asks for votes in term ${moment.term}.`;
   },
