@@ -8,6 +8,10 @@ class NodeError(Exception):
 
     exit_code = 1
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Unpickle without `__init__`, whose arguments differ: a pool of processes hangs on an error that it cannot rebuild."""
+        return BaseException.__new__, (type(self), *self.args), vars(self)
+
 
 class ConfigError(NodeError):
     """An environment variable has an invalid value."""

@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from node_runtime.client.background import report
 from node_runtime.client.credentials import PLAIN, Access, Credentials
 from node_runtime.client.history import History, now_mono
 from node_runtime.client.link import CONNECT_S, Link, ask_last_seq, backoff, until_home
@@ -26,7 +27,6 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_TIME, NodeId
 
-_logger = logging.getLogger("votesync.log")
 _TICK_S = 0.1
 _BATCH = 4096
 
@@ -144,26 +144,31 @@ class Client:
 
     async def close(self) -> int:
         """End; returns how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
+        unknown = self.stop()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        return unknown
+
+    def stop(self) -> int:
+        """`close` without waiting until the tasks have ended."""
         for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
         if self._link is not None:
             self._link.transport.abort()
             self._link = None
-        mono = now_mono()
-        unknown = 0
-        error = self._broken or OutcomeUnknownError(
-            "the client was closed before the acknowledgement; the message may still be written"
-        )
-        for item in [*self._sent, *self._unsent]:
-            if item.seq <= self._invoked:
-                unknown += 1
-                if self._history is not None:
-                    self._history.unknown(item.seq, mono)
-        if self._history is not None:
-            self._history.flush()
-        self._give_up(error)
+        unknown = self._end_history()
+        why = "the client was closed before the acknowledgement; the message may still be written"
+        self._give_up(self._broken or OutcomeUnknownError(why))
         return unknown
+
+    def _end_history(self) -> int:
+        """Note the messages whose outcome stays unknown; returns how many they are."""
+        unknown = [item.seq for item in (*self._sent, *self._unsent) if item.seq <= self._invoked]
+        if self._history is not None:
+            mono = now_mono()
+            for seq in unknown:
+                self._history.unknown(seq, mono)
+            self._history.flush()
+        return len(unknown)
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
         """Send one message and wait for its ack. `stamp` is its time, microseconds (default: now).
@@ -202,11 +207,10 @@ class Client:
 
     def withdraw(self, future: asyncio.Future[Ack]) -> bool:
         """Take a message back that was posted with this future; False if a node may have it. Those behind it move up."""
-        items = [*self._unsent]
-        place = next((place for place, item in enumerate(items) if item.future is future), None)
-        if place is None or items[place].seq <= self._invoked or self._last_seq is None:
+        place = next((place for place, item in enumerate(self._unsent) if item.future is future), None)
+        if place is None or self._unsent[place].seq <= self._invoked or self._last_seq is None:
             return False
-        self._unsent = deque([*items[:place], *(item._replace(seq=item.seq - 1) for item in items[place + 1 :])])
+        del self._unsent[place]  # the others get their new numbers when they are sent: thousands may time out in a row
         self._last_seq -= 1
         self._let_in()
         return True
@@ -267,7 +271,7 @@ class Client:
             if home is not None:
                 home.cancel()
             if link.is_ready:
-                _logger.info("%s left node %d", self.session, node)
+                report(logging.INFO, "%s left node %d", self.session, node)
             self._link = None
             link.transport.abort()
 
@@ -279,7 +283,7 @@ class Client:
         self._sent.clear()
         self.turned_away = None
         link.is_ready = True
-        _logger.info("%s writes through node %d", self.session, link.node)
+        report(logging.INFO, "%s writes through node %d", self.session, link.node)
         self.pump()
 
     async def _tick(self) -> None:
@@ -316,7 +320,9 @@ class Client:
         if self._unsent and not self._sent:
             self._heard = asyncio.get_running_loop().time()
         while self._unsent and not link.is_choked:
-            items = [self._unsent.popleft() for _ in range(min(_BATCH, len(self._unsent)))]
+            first = self.last_seq - len(self._unsent) + 1
+            taken = [self._unsent.popleft() for _ in range(min(_BATCH, len(self._unsent)))]
+            items = [item if item.seq == seq else item._replace(seq=seq) for seq, item in enumerate(taken, first)]
             try:
                 self._record(items, link.node)
             except OSError as error:  # every message must be in the history before it is sent

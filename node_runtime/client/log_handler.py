@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
-import os
 import sys
-import threading
 import time
 import weakref
 from collections import deque
 from concurrent.futures import Future
 
 from node_runtime.client import background
+from node_runtime.client.background import AT_EXIT
 from node_runtime.client.log import AsyncLog
-from node_runtime.client.places import Where, pinned
+from node_runtime.client.places import Where
 from node_runtime.client.writer import SEARCH_S, SessionWriter
 from node_runtime.errors import NodeError
 from node_runtime.protocol.blocks import CONTROL
 from node_runtime.protocol.messages import MAX_MESSAGE
 
 CAPACITY = 10_000  # records that wait for the cluster
-AT_EXIT = 10.0  # seconds that a program waits at its end for the last records
 GIVEN_UP = 5.0  # seconds after a flush in vain in which no other one waits: a program that ends flushes several times
 PAUSE = 0.005  # seconds
 
@@ -48,11 +45,10 @@ class LogHandler(logging.Handler):
         session: str | None = None,
         history: bool = True,
     ) -> None:
+        self._log = AsyncLog(where, session=session, history=history)
         super().__init__(level)
         self.dropped = 0
-        self._where, self._named, self._keeps_history, self._capacity = pinned(where), session, history, capacity
-        self._session = session
-        self._log: AsyncLog | None = None
+        self._capacity = capacity
         self._begin()
         _handlers.add(self)
         background.loop()  # now: a program that is ending may start no thread
@@ -67,12 +63,6 @@ class LogHandler(logging.Handler):
         self._posted = 0  # lines given to this writer
         self._problem = ""  # why the last attempt failed
         self._waits_from = 0.0
-        self._is_closing = False
-
-    def _forked(self) -> None:
-        self._session = self._named and f"{self._named}.{os.getpid()}"
-        self._log = self._log and self._log.anew(self._session)
-        self._begin()
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Pass a record on, unless it tells of this very client: whoever flushes holds the lock, and waits for the client."""
@@ -91,7 +81,7 @@ class LogHandler(logging.Handler):
             self._missing += 1
             return
         self._waiting.append(text)
-        if self._worker is None or (self._worker.done() and not self._is_closing):
+        if self._worker is None or self._worker.done():
             self._worker = background.start(self._work())
         if self._news is not None:
             loop.call_soon_threadsafe(self._news.set)
@@ -99,7 +89,7 @@ class LogHandler(logging.Handler):
     async def _work(self) -> None:
         """Send what waits, for as long as the handler is open."""
         self._news, pause = asyncio.Event(), SEARCH_S[0]
-        while not (self._is_closing and not self._waiting):
+        while True:
             self._news.clear()
             while self._waiting:
                 try:
@@ -109,12 +99,9 @@ class LogHandler(logging.Handler):
                     self._problem = str(error)
                     await asyncio.sleep(pause)
                     pause = min(2 * pause, SEARCH_S[1] / 2)
-            if not self._is_closing:
-                await self._news.wait()
+            await self._news.wait()
 
     async def _send_next(self) -> None:
-        if self._log is None:
-            self._log = await asyncio.to_thread(AsyncLog, self._where, session=self._session, history=self._keeps_history)
         writer = await self._log.writer()
         if writer is not self._writer:
             refused = self._unacknowledged()
@@ -134,7 +121,7 @@ class LogHandler(logging.Handler):
 
     def flush(self) -> None:
         """Wait until the records are in the file, for ten seconds at most; then say on stderr how many are not."""
-        if self._worker is None or self._is_closing or background.is_here() or time.monotonic() < self._waits_from:
+        if self._worker is None or background.is_here() or time.monotonic() < self._waits_from:
             return
         try:
             background.do(self._until_written(self._worker))
@@ -144,20 +131,22 @@ class LogHandler(logging.Handler):
             self._waits_from = time.monotonic() + GIVEN_UP
 
     async def _until_written(self, worker: Future[None]) -> None:
-        while self._log is None and not self._problem and not worker.done():  # the search has a limit of its own
+        while self._log.locator.known is None and not self._problem and not worker.done():  # the search has a limit of its own
             await asyncio.sleep(PAUSE)
         async with asyncio.timeout(AT_EXIT):
             while self._waiting or self._unacknowledged():
                 await asyncio.sleep(PAUSE)
 
     def close(self) -> None:
-        """Write what is left, and end the session."""
+        """Write what is left, and end the session.
+
+        A later record begins a new one: `logging.config` closes all handlers, even those that it leaves attached.
+        """
         self.flush()
-        self._is_closing = True
-        if self._worker is not None:
-            self._worker.cancel()
-            if self._log is not None:
-                background.do(self._log.close())
+        worker, self._worker = self._worker, None
+        if worker is not None:
+            worker.cancel()
+            background.do(self._log.close())
         super().close()
 
 
@@ -171,7 +160,7 @@ def one_line(text: str) -> str:
 
 def _begin_anew() -> None:
     for handler in _handlers:
-        handler._forked()
+        handler._begin()
 
 
 def _flush_all() -> None:
@@ -180,6 +169,4 @@ def _flush_all() -> None:
 
 
 background.after_fork(_begin_anew)
-# Workers of `multiprocessing` end without `atexit`, and so without `logging.shutdown`, but they do run this hook.
-with contextlib.suppress(RuntimeError):  # the program is ending already
-    threading._register_atexit(_flush_all)  # type: ignore[attr-defined]  # as `concurrent.futures` does
+background.at_exit(_flush_all)

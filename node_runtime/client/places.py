@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.client.credentials import PLAIN, Access, read_access, understood
-from node_runtime.errors import NodeError
+from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import parse_peers
 
 VARIABLE = "VOTESYNC"
@@ -38,17 +38,21 @@ class Locator:
     """The place of a cluster, which may change when the cluster is started again."""
 
     def __init__(self, where: Where) -> None:
-        """Look for the cluster.
+        self.where = pinned(where)
+        self.known: ClusterPlace | None = None
+
+    def place(self) -> ClusterPlace:
+        """The place; the first call looks for it.
 
         Raises: NoClusterError, AccessError.
         """
-        self._where = pinned(where)
-        self.place = locate(self._where)
+        self.known = self.known or locate(self.where)
+        return self.known
 
     def refresh(self) -> None:
         """Look again."""
         with contextlib.suppress(NodeError):  # a cluster that is down may well come back where it was
-            self.place = locate(self._where)
+            self.known = locate(self.where)
 
 
 def pinned(where: Where) -> str:
@@ -64,7 +68,10 @@ def locate(where: Where = None) -> ClusterPlace:
     """
     named = pinned(where)
     if all(map(_ADDRESS.match, named.split(","))):
-        nodes = parse_peers("addresses", ",".join(f"{node}={address}" for node, address in enumerate(named.split(","))))
+        try:
+            nodes = parse_peers("addresses", ",".join(f"{node}={address}" for node, address in enumerate(named.split(","))))
+        except ConfigError:
+            raise NoClusterError(f"{named} cannot be the nodes of a cluster. Name them as HOST:PORT,HOST:PORT.") from None
         return ClusterPlace(Access(None, tuple(nodes.items()), PLAIN))
     path = Path(named)
     if not path.exists():

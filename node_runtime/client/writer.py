@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import re
 import secrets
 import sys
 import time
 from collections import deque
 from pathlib import Path
+from typing import Any
 
+from node_runtime.client.background import inherited, report
 from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.client.link import Link
@@ -22,8 +25,6 @@ MOST_BYTES = 64 * 1024 * 1024  # of the finished histories of one program; one t
 IN_USE_S = 600.0  # an unfinished history is left alone for so long after its last line
 SEARCH_S = (1.0, 16.0)  # between two searches for a cluster that does not answer: at first, and at most
 
-_logger = logging.getLogger("votesync.log")
-
 
 class SessionWriter(Client):
     """A client that outlives `votesync down` and `up`. Without a `session`, it makes up a new one."""
@@ -33,6 +34,7 @@ class SessionWriter(Client):
         super().__init__([], name, window=WINDOW, last_seq=None if session else 0)
         self._locator = locator
         self._keeps_history = keeps_history
+        self._pid, self._loop = os.getpid(), asyncio.get_running_loop()
         # The histories that share a budget: of all runs of this program, or of all forks of a named session.
         self._family = re.sub(r"\.\d+$", "", session) + ".[0-9]*.jsonl" if session else f"{_program()}-????????.jsonl"
         self._aim()
@@ -59,19 +61,35 @@ class SessionWriter(Client):
         self._tasks.append(asyncio.create_task(self._follow_cluster()))
         self._tasks[-1].add_done_callback(self._task_ended)
 
-    async def close(self) -> int:
-        """End the session and its history."""
-        unknown = await super().close()
+    def let_go(self) -> None:
+        """End a session that nobody has closed: from any thread, in a forked process, or after its event loop has ended."""
+        if self._pid != os.getpid():
+            inherited.append(self)
+            return
+        try:
+            self._loop.call_soon_threadsafe(self.stop)
+        except RuntimeError:  # the loop is closed, and the connection with it
+            self._end_history()
+
+    def _end_history(self) -> int:
+        unknown = super()._end_history()
         if self._history is not None:
             self._history.done(self.acked, unknown, 0, complete=not unknown)
             self._history.close()
+            self._history = None
         return unknown
+
+    def heard(self, link: Link, reply: dict[str, Any]) -> None:
+        """The history has an acknowledgement before the program, which may end at once."""
+        super().heard(link, reply)
+        if self._history is not None:
+            self._history.flush()
 
     def linked(self, link: Link, last_seq: int = 0) -> None:
         """A log that lacks acknowledged messages is another one (`up --fresh`, a backup): go on where it ends."""
         missing = self.last_seq - self.pending - last_seq
         if missing > 0 and not self.is_broken:
-            _logger.warning("the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session)
+            report(logging.WARNING, "the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session)
             self._unsent = deque(item._replace(seq=item.seq - missing) for item in (*self._sent, *self._unsent))
             self._sent.clear()
             self._last_seq, self._invoked = self.last_seq - missing, last_seq
@@ -80,7 +98,7 @@ class SessionWriter(Client):
 
     def _aim(self) -> None:
         """Use the nodes of the cluster's current place; sessions spread over them."""
-        access = self._locator.place.access
+        access = self._locator.place().access
         own = int.from_bytes(self.session.encode(), "big") % len(access.nodes)
         self._nodes = [*access.nodes[own:], *access.nodes[:own]]
         self._cluster, self._credentials = access.cluster, access.credentials
@@ -104,7 +122,7 @@ class SessionWriter(Client):
     def _begin_history(self, first: int) -> None:
         if self._history is not None:
             self._history.close()
-        self._history, directory = None, self._locator.place.history
+        self._history, directory = None, self._locator.place().history
         if not self._keeps_history or directory is None:
             return
         path = directory / f"{self.session}.jsonl"
@@ -115,7 +133,7 @@ class SessionWriter(Client):
             self._history.begin(first, None)
             make_room(directory, self._family)
         except OSError as error:
-            _logger.warning("cannot keep a history for `votesync verify`: %s", error)
+            report(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
 
 
 class _ExpendableHistory(History):
@@ -132,7 +150,7 @@ class _ExpendableHistory(History):
             super().flush()
         except OSError as error:
             self._is_abandoned = True
-            _logger.warning("cannot keep a history for `votesync verify`: %s", error)
+            report(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
             with contextlib.suppress(OSError):  # the warning has named the file
                 self._path.unlink()
 
