@@ -52,13 +52,13 @@ def check(
     """
     started = time.monotonic()
     framing, order = Framing(), RoundOrder()
-    sessions = SessionOrder(evidence.histories.sessions if evidence.histories else ())
+    sessions = SessionOrder(evidence.histories.sessions if evidence.histories else {})
     histories = HistoryJudge(evidence.histories) if evidence.histories else None
     votes = VotesJudge(evidence.votes) if evidence.votes else None
     feeds = [*(judge.feed for judge in (framing, order, sessions, histories, votes) if judge), *observers]
     with path.open("rb", buffering=0) as file:
         end = _pass(read_blocks(file, size, progress), feeds, framing)
-        results = [framing.finish(), order.finish(), sessions.finish()]
+        results = [framing.finish(), order.finish(), sessions.finish(histories.swaps() if histories else {})]
         results.append(framing.judge_end(end, is_growing=path.stat().st_size > end.size))
         results += histories.finish() if histories else ()
         results += votes.finish(end.size) if votes else ()

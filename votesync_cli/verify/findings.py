@@ -73,6 +73,14 @@ def text_of(data: bytes) -> str:
     return shown if len(data) <= 2000 else f"{shown}…"
 
 
+def number_in(text: bytes) -> int | None:
+    """The whole number that a text is, if it is one."""
+    try:
+        return int(text) if text.isdigit() else None
+    except ValueError:  # more digits than `int` takes
+        return None
+
+
 def names(items: Sequence[str], most: int = 3) -> str:
     """`a, b, c and 4 more`."""
     rest = len(items) - most

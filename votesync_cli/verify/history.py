@@ -22,6 +22,7 @@ from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
 from votesync_cli.jsonlines import json_object
+from votesync_cli.verify.findings import number_in
 from votesync_cli.verify.verdict import Place
 
 NEVER = 2**63 - 1  # no acknowledgement, or one from an unrelated clock
@@ -99,6 +100,15 @@ class SessionHistory:
             return map(b"%d".__mod__, range(self.first + start, self.first + end))
         ends = self._ends
         return (bytes(self._blob[ends[place] : ends[place + 1]]) for place in range(start, end))
+
+    def is_counting(self) -> bool:
+        """Whether the client's texts count its messages, so that those in the file have to, as well."""
+        if self._ends is None:
+            return True
+        numbers = (number_in(text) for text in self.texts(0, len(self)))
+        firsts = {None if number is None else number - index for index, number in enumerate(numbers) if index not in self.holes}
+        is_whole = self.first == 1 and not self.holes
+        return firsts <= {self.first} or (is_whole and len(firsts) == 1 and None not in firsts)
 
     def sent(self, index: int) -> SentMessage:
         """One message."""

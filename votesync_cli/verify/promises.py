@@ -32,7 +32,7 @@ class CheckedRule(NamedTuple):
 RULES = {
     "framing": CheckedRule("order", "every byte belongs to a block or a separator"),
     "order": CheckedRule("order", "the blocks of each round are sorted by time"),
-    "session-order": CheckedRule("order", "a client's numbered messages appear in sequence"),
+    "session-order": CheckedRule("order", "a client's messages appear in the order of sending"),
     "complete": CheckedRule("order", "the file ends with a whole round"),
     "no-loss": CheckedRule("no-loss", "every acknowledged message is in the file", _HISTORIES),
     "no-duplicate": CheckedRule("no-duplicate", "each message is in the file at most once", _HISTORIES),

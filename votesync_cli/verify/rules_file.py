@@ -7,7 +7,7 @@ blocks one by one.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Mapping
 from decimal import Decimal
 from itertools import count, islice
 from operator import eq, lt
@@ -15,7 +15,8 @@ from typing import Any
 
 from node_runtime.protocol.blocks import TYPED
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Earlier, Findings, Judged, place_of, text_of
+from votesync_cli.verify.findings import Earlier, Findings, Judged, number_in, place_of, text_of
+from votesync_cli.verify.history import SessionHistory
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Place
 
@@ -146,27 +147,20 @@ def _key(batch: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]
     return exact, int(exact), int(batch.nodes[place]), batch.sessions[place]
 
 
-def _number(text: bytes) -> int | None:
-    try:
-        return int(text) if text.isdigit() else None
-    except ValueError:  # more digits than `int` takes
-        return None
-
-
 _TYPED = TYPED.encode()
 
 
 class SessionOrder:
-    """The texts of a session ascend by one, without gap or repeat, for sessions whose texts are all whole numbers.
+    """The texts of a session that counts ascend by one, without gap or repeat; any other session follows its history.
 
-    A session may start at any number. One that has a text of another kind is not judged, nor are those of `votesync send`:
-    people type numbers there that count nothing. Where there are histories, sessions without one are somebody's program
-    (`with_history` has the others), and its numbers may be anything, say temperatures. Memory: one entry a session.
+    A session counts if all its texts are whole numbers, from any first one. Those of `votesync send` never do: people type
+    numbers there. Where there are histories, they tell who counts: a program may as well send temperatures, with a history
+    or without. Memory: one entry a session.
     """
 
-    def __init__(self, with_history: Container[bytes]) -> None:
+    def __init__(self, histories: Mapping[bytes, SessionHistory]) -> None:
         self.findings = Findings()
-        self._with_history = with_history
+        self._histories = histories
         self._strangers = 0
         self._next: dict[bytes, int] = {}
         self._free: set[bytes] = set()
@@ -203,7 +197,7 @@ class SessionOrder:
         for place, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
             if session in free or not session:
                 continue
-            number = _number(text)
+            number = number_in(text)
             if number is None:
                 free.add(session)
                 expected.pop(session, None)
@@ -224,20 +218,26 @@ class SessionOrder:
         what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
         self._broken[session].add(what, here, earlier=Earlier(session, here.line))
 
-    def finish(self) -> Judged:
-        """FAIL for the first violation in a session that is checked."""
-        for session in [one for one in self._next if self._with_history and one not in self._with_history]:
-            del self._next[session]
-            self._broken.pop(session, None)
-            self._strangers += 1
-        for own in self._broken.values():
+    def finish(self, swaps: Mapping[bytes, Findings]) -> Judged:
+        """FAIL for the first violation in a session that is checked. `swaps` is what the sessions' histories have shown."""
+        for session in list(self._next) if self._histories else ():
+            history = self._histories.get(session)
+            if history is None or not history.is_counting():
+                del self._next[session]
+                self._broken.pop(session, None)
+                self._strangers += history is None
+                self._free.update(() if history is None else [session])
+        followed = [own for session, own in swaps.items() if session in self._free]
+        for own in (*self._broken.values(), *followed):
             self.findings.add(own.what, *own.places, earlier=own.earlier, count=own.count)
-        free = f"{plural(len(self._free), 'session')} with non-numeric texts" if self._free else ""
-        strange = f"{plural(self._strangers, 'session')} without a history" if self._strangers else ""
-        free = "; ".join(filter(None, (strange, free)))
-        if not self._next:
-            return Judged("session-order", free, self.findings, needs="a session whose texts are whole numbers")
-        count = len(self._next)
-        ascend = "should ascend" if self.findings.count else "ascends" if count == 1 else "ascend"
-        detail = f"{plural(count, 'session')} {ascend} by one"
-        return Judged("session-order", "; ".join(filter(None, (detail, free))), self.findings)
+        ascend = "should ascend" if self._broken else "ascends" if len(self._next) == 1 else "ascend"
+        should = "to be " if any(own.count for own in followed) else ""
+        kinds = {
+            f"{ascend} by one": len(self._next),
+            f"{should}in the order of sending": len(followed),
+            "without a history": self._strangers,
+            "with non-numeric texts": len(self._free) - len(followed),
+        }
+        detail = "; ".join(f"{plural(count, 'session')} {kind}" for kind, count in kinds.items() if count)
+        needs = "" if self._next or followed else "a session with a history, or one whose texts are whole numbers"
+        return Judged("session-order", detail, self.findings, needs)

@@ -38,11 +38,12 @@ class _Session:
     `instead` is the first block that stands in the place of another message: (index of the message, batch, place in it).
     """
 
-    __slots__ = ("expected", "history", "instead", "seen")
+    __slots__ = ("expected", "furthest", "history", "instead", "seen", "swaps")
 
     def __init__(self, history: SessionHistory) -> None:
         self.history = history
-        self.expected = 0
+        self.expected = self.furthest = 0  # the index behind the last block's, and the highest one that was expected before
+        self.swaps = Findings()
         self.seen = bytearray(len(history))
         self.instead: tuple[int, BlockBatch, int] | None = None
 
@@ -122,7 +123,7 @@ class HistoryJudge:
             self._unknown(session, batch, place)
             return
         history = session.history
-        session.expected = index + 1
+        session.furthest, session.expected = max(session.furthest, session.expected), index + 1
         if session.seen[index]:
             here, seq = place_of(batch, place), history.first + index
             what = f"message {seq} of session {text_of(name)} in line {here.line} is a duplicate of an earlier one"
@@ -130,6 +131,10 @@ class HistoryJudge:
             return
         session.seen[index] = 1
         self._matched += 1
+        if session.expected < session.furthest:
+            here, seq = place_of(batch, place), history.first + index
+            what = f"session {text_of(name)}: line {here.line} has message {seq} after {history.first + session.furthest - 1}"
+            session.swaps.add(what, here, earlier=Earlier(name, here.line))
         if index in history.versions and not self._match_version(history, index, batch, place):
             return
         if index in history.failed:
@@ -210,6 +215,10 @@ class HistoryJudge:
             self._latest[boot] = _Latest(history.invoked[index], batch, place)
 
     # --- the results ---
+
+    def swaps(self) -> dict[bytes, Findings]:
+        """For `session-order`: of each session with blocks in the file, those that stand behind a later message of it."""
+        return {name: session.swaps for name, session in self._sessions.items() if session.expected}
 
     def finish(self) -> tuple[Judged, ...]:
         """Find acknowledged messages that are missing, and return the results."""

@@ -45,6 +45,24 @@ def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path):
     assert verdicts(tmp_path, data)["session-order"].status is Status.FAIL, "a file alone does not tell who counts"
 
 
+@pytest.mark.parametrize("texts", [["17", "19", "17"], ["paid", "sent", "done"]])
+def test_a_program_with_a_history_may_send_anything_but_its_order_is_checked(tmp_path, texts):
+    rounds = [[(0, "probe", 5, text)] for text in texts]
+    rounds[2] = [(0, "probe", 6, texts[2])]
+    histories = write_histories(tmp_path, rounds)
+    verdict = verdicts(tmp_path, file_of(rounds), histories)["session-order"]
+    assert (verdict.status, verdict.detail) == (Status.PASS, "1 session in the order of sending")
+    swapped = verdicts(tmp_path, file_of([rounds[0], rounds[2], rounds[1]]), histories)["session-order"]
+    assert swapped.counterexample.what == "session probe: line 7 has message 2 after 3"
+    assert [place.line for place in swapped.counterexample.places] == [4, 7]
+
+
+def test_a_client_that_counts_from_another_number_must_leave_no_gap(tmp_path):
+    rounds = [[(0, "a", 5, text)] for text in ("0", "1", "2")]
+    rules = verdicts(tmp_path, file_of(rounds[::2]), write_histories(tmp_path, rounds))
+    assert "1 is missing" in rules["session-order"].counterexample.what
+
+
 def with_block(new: bytes) -> bytes:
     """The file with something else in the place of BLOCK."""
     assert file_of(ROUNDS).count(BLOCK) == 1
