@@ -51,6 +51,10 @@ class _Pool(ThreadPoolExecutor):
 class _Post(Future[T]):
     """The callbacks that the program adds may use the log, and take their time."""
 
+    def cancel(self) -> bool:
+        """Only the loop can. To the program, True would say that the message is not written, which nobody knows."""
+        return is_here() and super().cancel()
+
     def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
         super().add_done_callback(fn if is_here() else partial(_aside, fn))
 
@@ -60,7 +64,11 @@ def loop() -> asyncio.AbstractEventLoop:
     global _loop, _thread, _calling, _calls
     with _lock:
         if _loop is None:
-            fresh, _calls = asyncio.new_event_loop(), queue.SimpleQueue()
+            _thread = threading.current_thread()  # asyncio logs here, and `LogHandler` must not ask for the loop meanwhile
+            try:
+                fresh, _calls = asyncio.new_event_loop(), queue.SimpleQueue()
+            finally:
+                _thread = None
             fresh.set_default_executor(_Pool())
             _thread = threading.Thread(target=fresh.run_forever, name="votesync", daemon=True)
             _calling = threading.Thread(target=_call_for_ever, name="votesync-callbacks", daemon=True)

@@ -57,6 +57,25 @@ logging.warning("after")
     assert texts(written_by(program)) == [*before, "after", "at the end"]
 
 
+@pytest.mark.parametrize("first", ["log.append('appended')", "logging.debug('logged')"])
+def test_a_forked_process_may_log_at_the_level_of_asyncios_own_records(written_by, first):
+    program = f"""
+import multiprocessing
+logging.basicConfig(level=logging.DEBUG, format="%(message)s", handlers=[votesync.LogHandler()])
+log = votesync.open()
+multiprocessing.get_context("fork").Process(target=lambda: {first}).start()
+"""
+    assert [text in first for text in texts(written_by(program))] == [True]
+
+
+def test_a_post_does_not_claim_to_be_cancelled():
+    log = votesync.open(f"127.0.0.1:{free_port()}")
+    post = log.post("on its way")
+    assert not post.cancel()
+    log.close()
+    until(post.cancelled, "closing the log ends the post")
+
+
 def test_a_callback_may_log_and_append_and_flush_waits_for_it(written_by):
     program = """
 logging.getLogger().addHandler(votesync.LogHandler())
