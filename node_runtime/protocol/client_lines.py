@@ -20,6 +20,7 @@ from node_runtime.protocol.blocks import SESSION, are_plain, is_session, native_
 from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, NodeId, Row, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, its newline not counted
+_LEADING = " \t\ufeff"  # ignored in front of a request; .NET begins a stream of UTF-8 with a byte order mark
 _SHORT_LINE = 2048  # bytes; longer texts are checked faster by `text_fault`
 
 _is_valid_session = lru_cache(maxsize=4096)(is_session)
@@ -52,8 +53,8 @@ def read_request(line: str) -> dict[str, Any]:
 
     Raises: ClientProtocolError (`close`) for what is not a JSON object.
     """
-    if line[:1] in " \t":
-        line = line.lstrip(" \t")
+    if line[:1] in _LEADING:
+        line = line.lstrip(_LEADING)
     try:
         value, end = _scan(line, 0)
         if end != len(line) and line[end:].strip(" \t\r"):

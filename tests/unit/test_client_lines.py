@@ -94,7 +94,7 @@ def test_a_batch_ends_at_the_highest_number():
         '{"a":' * 9_000,
         '{"seq":' + "9" * 5000 + "}",
         '{"x":"\udcff"}',
-        "\ufeff{}",
+        "{}\ufeff",
     ],
 )
 def test_rule_38_garbage_closes_the_connection(line):
@@ -103,8 +103,8 @@ def test_rule_38_garbage_closes_the_connection(line):
     assert caught.value.close
 
 
-@pytest.mark.parametrize("line", ["{}", " {} \r", '\t{"a":1}', "{}\t "])
-def test_blanks_around_a_request_are_ignored(line):
+@pytest.mark.parametrize("line", ["{}", " {} \r", '\t{"a":1}', "{}\t ", "\ufeff{}"])
+def test_blanks_around_a_request_and_a_byte_order_mark_are_ignored(line):
     assert isinstance(read_request(line), dict)
 
 
