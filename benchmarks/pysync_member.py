@@ -24,7 +24,7 @@ transport: Any = importlib.import_module("pysyncobj.transport")
 END_AT: int = importlib.import_module("pysyncobj.journal").LAST_RECORD_OFFSET_OFFSET
 
 
-class SyncedTransport(transport.TCPTransport):  # type: ignore[misc]  # the same
+class SyncedTransport(transport.TCPTransport):
     """Lets no message leave before the journal is on disk, which the library itself leaves to the kernel.
 
     So a member confirms only what it cannot lose, and all entries that a message brought share an fdatasync.
@@ -44,7 +44,7 @@ class SyncedTransport(transport.TCPTransport):  # type: ignore[misc]  # the same
         return bool(super().send(node, message))
 
 
-class SharedLog(pysyncobj.SyncObj):  # type: ignore[misc]  # the same
+class SharedLog(pysyncobj.SyncObj):
     """The state machine: what is decided is counted, nothing else."""
 
     def __init__(self, port: int, others: list[int], journal: str, *, batching: bool, synced: bool) -> None:
@@ -54,7 +54,7 @@ class SharedLog(pysyncobj.SyncObj):  # type: ignore[misc]  # the same
         super().__init__(f"127.0.0.1:{port}", nodes, settings, transportClass=sender)
         self.count = 0
 
-    @pysyncobj.replicated  # type: ignore[untyped-decorator]  # the same
+    @pysyncobj.replicated
     def append(self, text: str) -> int:
         """Take a block."""
         self.count += 1

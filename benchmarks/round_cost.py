@@ -111,7 +111,7 @@ class CountingDisk(OsStorage):
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
 
-    def pwrite(self, handle: int, data: Buffer, offset: int) -> int:  # type: ignore[override]  # there it is a function of `os`
+    def pwrite(self, handle: int, data: Buffer, offset: int) -> int:
         """Count it."""
         self._loop.counts["write"] += 1
         return OsStorage.pwrite(handle, data, offset)

@@ -50,7 +50,7 @@ def cluster(directory: Path) -> Iterator[tuple[Processes, list[int]]]:
             }
             group.start(f"etcd{member}", ["etcd", *(f"--{name}={value}" for name, value in options.items())])
         for port in clients:
-            group.wait_until(lambda port=port: _takes_puts(port), _FORMED_S, "an etcd cluster that takes puts")  # type: ignore[misc]  # bound at once
+            group.wait_until(lambda port=port: _takes_puts(port), _FORMED_S, "an etcd cluster that takes puts")
         yield group, clients
 
 

@@ -84,7 +84,7 @@ async def test_status_health_and_faults_are_answered(tmp_path):
         bench.driver.healthy = False
         assert await bench.ask(op="health") == {"ok": False, "healthy": False, "why": "no leader"}
         assert (await bench.ask(op="fault", kind="cut", to=[1]))["applied"] is True
-        assert len((await bench.ask(op="faults"))["faults"]) == 1  # type: ignore[arg-type]
+        assert len((await bench.ask(op="faults"))["faults"]) == 1
         assert (await bench.ask(op="heal"))["ok"] is True
         assert (await bench.ask(op="faults"))["faults"] == []
 

@@ -203,7 +203,7 @@ def test_it_serves_its_own_files_and_programs_only(begin, tmp_path, request_):
     (tmp_path / "secret").write_text("key")
     port = begin()
     with connected("127.0.0.1", port, "toy", None) as link, pytest.raises(CommandFailed, match="refused"):
-        link.ask(str(request_.pop("op")), **request_)  # type: ignore[arg-type]  # whatever the case names
+        link.ask(str(request_.pop("op")), **request_)
 
 
 def test_a_program_that_takes_too_long_is_given_up(begin):

@@ -336,7 +336,7 @@ async def test_rule_85_a_link_is_not_up_before_the_other_side_has_said_welcome()
             for answer, problem in answers.items():
                 connection, _ = await asyncio.get_running_loop().sock_accept(server)
                 connection.send(answer)
-                await eventually(lambda problem=problem: f"node 1: {problem}" in one.refused)  # type: ignore[misc]
+                await eventually(lambda problem=problem: f"node 1: {problem}" in one.refused)
                 connection.close()
                 (await asyncio.get_running_loop().sock_accept(server))[0].close()
             assert one.links == []

@@ -57,10 +57,10 @@ async def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_ot
             stranger = await Stranger.dial(one.address, data)
             await stranger.hung_up_on()
             stranger.close()
-            await eventually(lambda number=number: len(one.refused) > number)  # type: ignore[misc]
+            await eventually(lambda number=number: len(one.refused) > number)
             assert reason in one.refused[number]
             two.say(0, vote(number))
-            await eventually(lambda number=number: len(one.messages) > number)  # type: ignore[misc]
+            await eventually(lambda number=number: len(one.messages) > number)
         assert one.heard(1) == [vote(number) for number in range(len(REFUSED))]
         assert len(one.refused) == len(REFUSED)
         assert two.links == [(0, True), (2, True)] or two.links == [(2, True), (0, True)]
@@ -189,9 +189,9 @@ async def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(
         impostors: list[Stranger] = []
         for number in range(12):
             two.say(0, vote(number))  # the real one is never the most silent
-            await eventually(lambda number=number: vote(number) in one.heard(1))  # type: ignore[misc]
+            await eventually(lambda number=number: vote(number) in one.heard(1))
             impostors.append(await Stranger.dial(one.address, frame(1000 + number)))
-            await eventually(lambda number=number: vote(1000 + number) in one.heard(1))  # type: ignore[misc]
+            await eventually(lambda number=number: vote(1000 + number) in one.heard(1))
             assert one.transport.links()[1].inbound <= PER_PEER
             await asyncio.sleep(0.04)
         await eventually(lambda: sum(impostor.open for impostor in impostors) <= PER_PEER - 1)

@@ -81,7 +81,7 @@ async def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(authority, 
         await eventually(member.linked)
         for number, (ca, files, reason) in enumerate(cases):
             answer = await dial(one.address, client_context(ca, files), encode_hello(tag, 1), encode_frame(tag, 1, vote(66)))
-            await eventually(lambda number=number: len(one.refused) > number)  # type: ignore[misc]
+            await eventually(lambda number=number: len(one.refused) > number)
             assert reason in one.refused[number]
             assert not answer or reason.encode() in answer
         member.say(0, vote(1))
@@ -135,7 +135,7 @@ async def test_what_a_peer_said_cannot_be_replayed(authority):
         for number, record in enumerate(recordings, refused + 1):
             _, writer = await asyncio.open_connection(one.address.host, one.address.port)
             writer.write(bytes(record))
-            await eventually(lambda number=number: len(one.refused) >= number)  # type: ignore[misc]
+            await eventually(lambda number=number: len(one.refused) >= number)
             assert "TLS failed" in one.refused[-1]
             writer.close()
         assert len(recordings) >= 2

@@ -317,7 +317,7 @@ def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk):
     again = Process(disk, nodes=1)
     parts: list[Compared] = []
     put = again.later
-    again.later = lambda item: (parts.append(item), put(item))[1] if isinstance(item, Compared) else put(item)  # type: ignore[method-assign,func-returns-value]
+    again.later = lambda item: (parts.append(item), put(item))[1] if isinstance(item, Compared) else put(item)
     again.run(after=1000)
     assert disk.content(FILE) == whole
     assert len(parts) >= 2
@@ -363,7 +363,7 @@ def test_messages_to_several_peers_are_broadcast_once(disk):
     def broadcast(peers, message, *, bulk=False):
         said.append((list(peers), message))
 
-    process.broadcast = broadcast  # type: ignore[method-assign]
+    process.broadcast = broadcast
     core: Core = process.core
     out = core.step(0, [])
     out.early.extend((peer, message) for peer in (1, 2, 3))

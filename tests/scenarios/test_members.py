@@ -82,7 +82,7 @@ def test_rule_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited():
 def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
     """Node 2 was away when it was removed. With the new node 1 it would be two of three, while node 0 is one of one."""
     made = group(4)
-    made.drop = without(2)  # type: ignore[assignment]
+    made.drop = without(2)
     for seat in (2, 1):
         made.peers[0].feed(RemoveMember(seat))
         made.advance(2000)
@@ -90,7 +90,7 @@ def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
     new = made.restart(1, hard=made.peers[3].hard, journal=(), decided=0, synced=0)  # as empty as node 3
     new.state.seat.is_new, new.state.seat.journal = True, b"another journal!"
     step(new, (0, Invite(made.peers[0].state.term, (Member(1, ANY_JOURNAL, False, "node:1"),))))
-    made.drop = without(0)  # type: ignore[assignment]
+    made.drop = without(0)
     made.advance(3000)
     assert made.leaders == [0]
 
@@ -147,7 +147,7 @@ def test_rule_76_votes_of_another_journal_in_the_seat_do_not_count():
 
 def test_rule_77_a_list_counts_when_it_is_appended_and_no_longer_when_it_is_cut_off():
     made = group(4)
-    made.drop = without(0)  # type: ignore[assignment]
+    made.drop = without(0)
     made.peers[0].leading.change = Change(2, None)
     made.peers[0].feed()
     assert len(made.peers[0].state.nodes) == 2, "the old leader alone has the list, and goes by it"
@@ -165,7 +165,7 @@ def test_rule_78_two_leaders_of_different_terms_never_change_the_same_list(first
     made = group(6, first=4)
     made.advance(100)
     old = made.peers[0]
-    made.drop = without(0)  # type: ignore[assignment]
+    made.drop = without(0)
     old.leading.change = first
     old.feed()
     assert len(old.state.log.lists) == 2, "it has decided a round of its term, so it may"
@@ -265,10 +265,10 @@ def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():
 
 def test_rule_82_a_voter_that_is_behind_votes_for_a_member_it_does_not_know():
     made = group(5)
-    made.drop = without(2)  # type: ignore[assignment]
+    made.drop = without(2)
     add(made, 3)
     add(made, 4)
-    made.drop = without(0, 1)  # type: ignore[assignment]
+    made.drop = without(0, 1)
     made.advance(5000)
     assert made.leaders[-1] in (3, 4), "with node 2 they are three of five"
     assert any(isinstance(message, Invite) and receiver == 2 for _, receiver, message in made.said)
@@ -341,7 +341,7 @@ def test_rule_86_the_key_of_a_removed_member_is_expelled_for_good():
 
 def test_rule_86_a_key_is_expelled_only_if_its_removal_is_decided():
     made = group()
-    made.drop = without(0)  # type: ignore[assignment]
+    made.drop = without(0)
     made.peers[0].feed(RemoveMember(2, b"k" * 32))
     made.advance(10)
     assert made.peers[0].state.log.expelled
@@ -363,7 +363,7 @@ def test_rule_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
 
 def test_rule_86_a_withdrawn_invitation_expels_the_key_too():
     made = group()
-    made.drop = without(3)  # type: ignore[assignment]
+    made.drop = without(3)
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(100)
     made.peers[0].feed(RemoveMember(3, b"k" * 32))
@@ -392,12 +392,12 @@ def test_rule_84_a_node_without_its_disk_elects_nobody():
     """Host 1 is off when 0 and 2 decide. Then 2 loses its disk, and starts with 1 while 0 restarts."""
     made = group(4)
     made.advance(200)
-    made.drop = without(1)  # type: ignore[assignment]
+    made.drop = without(1)
     made.submit(0, msg("a", 1, 1, 0))
     made.advance(200)
     assert made.peers[0].acks
     empty(made, 2)
-    made.drop = without(0)  # type: ignore[assignment]
+    made.drop = without(0)
     made.advance(5000)
     assert not made.leaders
     made.drop = lambda sender, receiver, message: False
@@ -410,7 +410,7 @@ def test_rule_84_a_node_without_its_disk_elects_nobody():
 
 def test_rule_84_a_node_that_is_late_is_named_when_it_comes():
     made = Group(4, first=3)
-    made.drop = without(2)  # type: ignore[assignment]
+    made.drop = without(2)
     made.elect()
     made.advance(200)
     assert made.peers[0].state.log.members[2].journal == ANY_JOURNAL, "nobody waits for a node that is off"

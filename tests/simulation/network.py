@@ -193,10 +193,10 @@ class Network:
                 continue
             delay = world.rng.randint(100, 5000)
             if other.core is not None:
-                world.after(delay, lambda other=other: other.link(node, up))  # type: ignore[misc]
+                world.after(delay, lambda other=other: other.link(node, up))
                 if up:
                     back = world.nodes[node]
-                    world.after(delay, lambda other=other, back=back: back.link(other.id, True))  # type: ignore[misc]
+                    world.after(delay, lambda other=other, back=back: back.link(other.id, True))
 
 
 def size_of(message: PeerMessage) -> int:

@@ -22,7 +22,7 @@ def test_rule_59_a_journal_can_be_opened_after_many_undecided_rounds_were_cut():
     more(world.clients[0], MANY)
     while lonely.state.log.last.index - lonely.state.log.decided < MANY:  # each time that it is elected it adds a round
         pause = world.now + 2 * SECOND
-        world.run_until(lambda pause=pause: world.now > pause)  # type: ignore[misc]
+        world.run_until(lambda pause=pause: world.now > pause)
         lonely.kill()
         lonely.boot()
         assert world.now < 200 * SECOND

@@ -44,7 +44,7 @@ def serve(world: World, seconds: int) -> None:
     elected = world.totals.happened["leader"]
     for _ in range(seconds // 2):
         acked, end = world.totals.acked, world.now + 2 * SECOND
-        world.run_until(lambda end=end: world.now >= end)  # type: ignore[misc]
+        world.run_until(lambda end=end: world.now >= end)
         assert world.totals.acked > acked
     assert world.totals.happened["leader"] == elected
 

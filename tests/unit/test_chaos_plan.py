@@ -19,7 +19,7 @@ OUTCOME = Outcome(1, "kill leader", (2,), 10.0, 12.0, (10_000_000, 12_000_000))
 
 def step(kind: str, target: str = "one", **more: object) -> PlannedFault:
     values = {"number": 1, "at": 1.0, "lasts": 2.0, "order": (3, 1, 4, 0, 2), "seed": 9, **more}
-    return PlannedFault(kind=kind, target=target, **values)  # type: ignore[arg-type]  # each value has its field's own type
+    return PlannedFault(kind=kind, target=target, **values)
 
 
 def test_each_seed_has_its_own_reproducible_schedule():

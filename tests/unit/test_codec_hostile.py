@@ -233,7 +233,7 @@ def test_a_round_of_a_later_version_is_refused_by_its_name():
 )
 def test_rule_50_forwarded_messages_out_of_bounds_are_refused(changes):
     good = Message(5, 1, "c1", 1, b"block")
-    for message, fits in ((good, True), (good._replace(**changes), False)):  # type: ignore[arg-type]
+    for message, fits in ((good, True), (good._replace(**changes), False)):
         frame = codec.encode_frame(TAG, 1, Forward(1, (good, message)))
         if fits:
             codec.decode_frame(frame, TAG)

@@ -79,7 +79,7 @@ def test_memory_is_bounded_and_old_rounds_come_from_the_journal():
     rounds = numbered(400, BIG)
     log = log_of(rounds)
     reads: list[int] = []
-    log._read = lambda first, most: reads.append(first) or rounds[first - 1 :]  # type: ignore[func-returns-value]
+    log._read = lambda first, most: reads.append(first) or rounds[first - 1 :]
     log.decide(400)
     log.trim(401)
     assert log.round(400) == rounds[399]

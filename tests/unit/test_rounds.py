@@ -137,7 +137,7 @@ def test_the_messages_of_each_node_are_counted():
 
 def second(last: Log, **changes: object) -> Round:
     """A round that follows `last`, spoilt in one field."""
-    return replace(build_round(last.last, 1, Policy.TURNS, [msg("a", 2, 2), msg("b", 1, 5)]), **changes)  # type: ignore[arg-type]
+    return replace(build_round(last.last, 1, Policy.TURNS, [msg("a", 2, 2), msg("b", 1, 5)]), **changes)
 
 
 @pytest.mark.parametrize(

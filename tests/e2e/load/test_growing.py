@@ -112,6 +112,6 @@ def test_leadership_is_handed_over(nodes):
         term = nodes.status(leader)["term"]
         heir = (leader + 1) % 3
         assert control.ask(str(nodes.directory / f"data{leader}"), {"op": "lead", "node": heir}, 2.0)["ok"]
-        until(lambda heir=heir: nodes.status(heir).get("role") == "leader", f"node {heir} leads")  # type: ignore[misc]
+        until(lambda heir=heir: nodes.status(heir).get("role") == "leader", f"node {heir} leads")
         assert nodes.status(heir)["term"] == term + 1, "nobody else had to stand"
         assert nodes.append(leader, f"s{term}", 2)[-1]["ok"]

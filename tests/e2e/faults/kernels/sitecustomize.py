@@ -47,7 +47,7 @@ def macos() -> None:
     fsync = os.fsync
 
     # fsync(2) of macOS: the drive "may not physically write the data to the platters for quite some time"; F_FULLFSYNC does
-    fcntl.F_FULLFSYNC = 51  # type: ignore[attr-defined]
+    fcntl.F_FULLFSYNC = 51
     change(
         fcntl, "fcntl", lambda usual: lambda handle, what, *more: fsync(handle) if what == 51 else usual(handle, what, *more)
     )
@@ -58,7 +58,7 @@ def macos() -> None:
         def setsockopt(self, *option: Any) -> None:
             fail(errno.EINVAL) if is_over(self) else super().setsockopt(*option)
 
-    socket.socket = Socket  # type: ignore[misc]
+    socket.socket = Socket
 
     def without_proc(usual: Call) -> Call:
         return lambda path, *more, **named: fail(errno.ENOENT, path) if _in_proc(path) else usual(path, *more, **named)
@@ -104,5 +104,5 @@ def _in_proc(path: Any) -> bool:
     return str(path).startswith("/proc/")
 
 
-sys.modules["uvloop"] = None  # type: ignore[assignment]
+sys.modules["uvloop"] = None
 {"macos": macos, "virtiofs": virtiofs, "musl": musl, "full": full, "plain": bool}[os.environ["KERNEL"]]()
