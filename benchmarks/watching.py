@@ -95,7 +95,7 @@ def _watched(
 
 def _rate(nodes: list[Address], seconds: float) -> float:
     done = run(Plan(len(nodes), 1, 16, seconds, 1.0), nodes, f"watched-{random.getrandbits(48):x}")
-    return float(done["acked"] / done["seconds"])
+    return float(done["rate"])
 
 
 @contextlib.contextmanager
