@@ -13,6 +13,7 @@ from pathlib import Path
 from benchmarks import (
     bounds,
     compare,
+    crowd,
     curves,
     day,
     floods,
@@ -47,6 +48,7 @@ RUNS: Mapping[str, Run] = {
     "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
     **{name: curve(name) for name in curves.CURVES},
+    "crowd": lambda o: crowd.crowd(o.dir, span(o, 3.0), o.repetitions or 9),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages or 10_000_000),
     "day": lambda o: day.day(o.dir, o.messages or day.MESSAGES),
@@ -76,7 +78,9 @@ def parser() -> argparse.ArgumentParser:
     )
     options.add_argument("--seconds", type=float, help="of each measurement")
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
-    options.add_argument("--repetitions", type=int, help="of each measurement (default: 3; up 5; failover, handover, top 20)")
+    options.add_argument(
+        "--repetitions", type=int, help="of each measurement (default: 3; up 5; crowd 9; failover, handover, top 20)"
+    )
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument(
         "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"

@@ -102,20 +102,6 @@ def curve(result: Result) -> str:
     return machine_line(result) + "\n\n" + table([result["grows"], "writer", *shown, "RSS MiB, greatest node"], rows)
 
 
-def sessions(result: Result) -> str:
-    """The curve, and how close many clients with one message each come to few with many."""
-    points = {
-        (point["at"], point["writer"]): Medians([{"it": one} for one in point["repetitions"]]) for point in result["points"]
-    }
-    shares = []
-    for writer in WRITERS:
-        many, few = points[1000, writer].of("it", "closed"), points[5, writer].of("it", "pipelined")
-        if many and few:
-            share = many.median / few.median
-            shares.append(f"**{share:.2f}** {'✓' if share >= 1 / 3 else '✗'} with `{writer}`")
-    return f"{curve(result)}\n\nThe rate of 1,000 × 1 as a share of that of 5 × 256 (asked: a third): {', '.join(shares)}."
-
-
 def floods(result: Result) -> str:
     """What honest clients keep of their rate and their p99."""
     rows = []
@@ -186,7 +172,8 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "round-cost": lambda result: f"{machine_line(result)}\n\n{result['text']}",
     "nodes": curve,
     "sizes": curve,
-    "sessions": sessions,
+    "sessions": curve,
+    "crowd": facts,
     "long-log": long_log,
     "day": day,
     "verify": facts,

@@ -71,7 +71,7 @@ def run(config: NodeConfig) -> int:
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
     try:
-        with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+        with asyncio.Runner(loop_factory=loop_factory()) as runner:
             return runner.run(_serve(config, node))
     finally:
         vote_log.close()
@@ -109,7 +109,8 @@ def _port_sentence(config: NodeConfig, error: OSError) -> str:
     return f"cannot open a port: {error}. Check BIND, PORT, CLUSTER_PORT and DATA_DIR."
 
 
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
+def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
+    """uvloop's event loop where it is installed."""
     try:
         import uvloop
     except ImportError:
