@@ -250,7 +250,8 @@ def _copy_trimmed(source: Path, target: Path) -> int:
     at = end = 0
     with store.open_plain(source) as stream, target.open("xb") as out:
         for piece in _pieces(stream, os.fstat(stream.fileno()).st_size):
-            if filled := len(piece.rstrip(b"\0")):
+            if piece != bytes(len(piece)):  # most of a journal is zeros, and this is faster than stripping them
+                filled = len(piece.rstrip(b"\0"))
                 out.seek(at)
                 out.write(piece[:filled])
                 end = at + filled

@@ -90,9 +90,7 @@ def save_state(directory: Path, state: LocalState) -> None:
     Raises: EnvironmentFault.
     """
     file, draft = directory / "state.json", directory / "state.json.new"
-    data = json.dumps(
-        {"format": _FORMAT, **vars(state)}, default=vars
-    ).encode()  # often written: `indent` and `asdict` are slow
+    data = json.dumps({"format": _FORMAT, **vars(state)}, default=vars).encode()  # often: `indent` and `asdict` are slow
     with using(directory):
         try:
             draft.write_bytes(data)
