@@ -111,7 +111,7 @@ def is_here() -> bool:
     return threading.current_thread() is _thread
 
 
-def report(level: int, message: str, *args: object) -> None:
+def log_record(level: int, message: str, *args: object) -> None:
     """Log what a client does. `logging` has locks, and holds one while it flushes the handlers that it replaces."""
     _aside(_logger.log, level, message, *args)
 

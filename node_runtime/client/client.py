@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.client.background import report
+from node_runtime.client.background import log_record
 from node_runtime.client.credentials import PLAIN, Access, Credentials
 from node_runtime.client.history import History, now_mono
 from node_runtime.client.link import CONNECT_S, Link, ask_last_seq, backoff, until_home
@@ -271,7 +271,7 @@ class Client:
             if home is not None:
                 home.cancel()
             if link.is_ready:
-                report(logging.INFO, "%s left node %d", self.session, node)
+                log_record(logging.INFO, "%s left node %d", self.session, node)
             self._link = None
             link.transport.abort()
 
@@ -283,7 +283,7 @@ class Client:
         self._sent.clear()
         self.turned_away = None
         link.is_ready = True
-        report(logging.INFO, "%s writes through node %d", self.session, link.node)
+        log_record(logging.INFO, "%s writes through node %d", self.session, link.node)
         self.pump()
 
     async def _tick(self) -> None:

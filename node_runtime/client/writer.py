@@ -14,7 +14,7 @@ from collections import deque
 from pathlib import Path
 from typing import Any
 
-from node_runtime.client.background import inherited, report
+from node_runtime.client.background import inherited, log_record
 from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.client.link import Link
@@ -89,7 +89,9 @@ class SessionWriter(Client):
         """A log that lacks acknowledged messages is another one (`up --fresh`, a backup): go on where it ends."""
         missing = self.last_seq - self.pending - last_seq
         if missing > 0 and not self.is_broken:
-            report(logging.WARNING, "the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session)
+            log_record(
+                logging.WARNING, "the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session
+            )
             self._unsent = deque(item._replace(seq=item.seq - missing) for item in (*self._sent, *self._unsent))
             self._sent.clear()
             self._last_seq, self._invoked = self.last_seq - missing, last_seq
@@ -133,7 +135,7 @@ class SessionWriter(Client):
             self._history.begin(first, None)
             make_room(directory, self._family)
         except OSError as error:
-            report(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
+            log_record(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
 
 
 class _ExpendableHistory(History):
@@ -150,7 +152,7 @@ class _ExpendableHistory(History):
             super().flush()
         except OSError as error:
             self._is_abandoned = True
-            report(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
+            log_record(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
             with contextlib.suppress(OSError):  # the warning has named the file
                 self._path.unlink()
 
