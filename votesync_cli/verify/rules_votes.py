@@ -65,7 +65,7 @@ class VotesJudge:
             else:
                 return f"starts at byte {start:,}, but no round was voted on at this offset"
             return ""
-        ballot = next((each for each in fitting if each.digest in book.decided.get(each.round, ())), fitting[-1])
+        ballot = fitting[0] if len(fitting) == 1 else max(fitting, key=self._support)
         self._round = ballot.round
         if len(book.decided.get(ballot.round, ())) > 1:
             return f"is round {ballot.round}, which was decided with two different contents"
@@ -74,13 +74,18 @@ class VotesJudge:
         yes, maybe = self._votes(ballot, voters)
         if yes.bit_count() >= voters.majority:
             self._proven += 1
-        elif (yes | maybe).bit_count() >= voters.majority or yes.bit_count() >= before.majority:
+        elif (yes | maybe).bit_count() >= voters.majority or yes.bit_count() >= before.majority or book.lacks_rival(ballot):
             self._unproven.append(first)
         else:
             supporters = names([str(node) for node in nodes_of(yes)], 9)
             votes = f"{yes.bit_count()} of {voters.size} votes (nodes: {supporters or 'none'})"
             return f"is round {ballot.round}, which got only {votes}"
         return ""
+
+    def _support(self, ballot: LoggedBallot) -> tuple[bool, int, int]:
+        """How much speaks for one of several ballots that fit: a new leader proposes the messages again that were cut off."""
+        yes, maybe = self._votes(ballot, self._book.voters_at(ballot.round)[0])
+        return ballot.digest in self._book.decided.get(ballot.round, ()), yes.bit_count(), (yes | maybe).bit_count()
 
     def _votes(self, ballot: LoggedBallot, voters: Voters) -> tuple[int, int]:
         """(members that voted for it, members that may have done so), as bits."""

@@ -126,6 +126,7 @@ class VoteBook:
         self.granted: dict[tuple[int, int, int], Granted] = {}
         self.leaders: dict[int, int] = {}  # by term
         self._most: dict[int, int] = {}  # by round, see `unproposed`
+        self._unmatched: set[int] | None = None  # rounds with a vote for which no ballot is logged
         self._begins: dict[int, float] = {}  # by node, see `begins_after`
         self._proposals_begin: float | None = None  # the offset before which ballots may be missing
         self.position = 0  # bytes of the file that leaders reported as written
@@ -184,6 +185,14 @@ class VoteBook:
             self._proposals_begin = min(offsets, default=inf) if untold else 0
         lives = (life for log in self.logs.values() for life in log.lives)
         return offset < self._proposals_begin or any(not life.clean and life.end <= offset for life in lives)
+
+    def lacks_rival(self, ballot: LoggedBallot) -> bool:
+        """Whether a later leader may have proposed another round in its place, of which only the votes are logged."""
+        if self._unmatched is None:
+            logged = {(each.round, each.digest) for ballots in self.ballots.values() for each in ballots}
+            self._unmatched = {index for index, _ in self.votes.keys() - logged}
+        near = range(ballot.round - _MOST_NOOPS, ballot.round + _MOST_NOOPS)
+        return not self._unmatched.isdisjoint(near) and self.may_have_proposed(ballot.offset)
 
     def may_have_granted(self, term: int, index: int) -> bool:
         """Whether the leader of `term` may have granted a turn of a round though no line says so."""

@@ -138,6 +138,33 @@ def test_votes_for_another_digest_do_not_count(tmp_path):
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
 
+def _proposed_twice() -> Logs:
+    """The last round, which is decided without a line, follows a ballot of the same size that its leader alone had voted for."""
+    logs, last = logs_of(ROUNDS, term=2), len(ROUNDS)
+    drop(logs, *events(logs, "decided", last))
+    for node in range(NODES):
+        logs[node] = [event for event in logs[node] if event["event"] in ("start", "ballot", "vote", "decided")]
+    stale = events(logs, "ballot", last)[0] | {"term": 1, "digest": "f" * 16, "round": last - 1}
+    logs[1].insert(1, stale | {"node": 1})
+    logs[0].append(start(0, last))
+    for node in (2, 3, 4):
+        logs[node].append(start(node) | {"event": "stop", "term": 2})
+    return logs
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_of_two_ballots_for_one_place_the_one_with_the_votes_counts(tmp_path, order):
+    logs = _proposed_twice()
+    book = load_votes(encode(event) for node in order(range(NODES)) for event in logs[node])
+    assert verdicts(tmp_path, file_of(ROUNDS), votes=book)["majority"].status is Status.PASS
+
+
+def test_a_stale_ballot_is_not_taken_for_one_that_a_killed_leader_did_not_log(tmp_path):
+    logs = _proposed_twice()
+    drop(logs, *events(logs, "ballot", len(ROUNDS)))
+    assert judged(tmp_path, logs)["majority"].status is Status.NOT_CHECKED
+
+
 def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path):
     logs = logs_of(ROUNDS)
     drop(logs, *events(logs, "vote", MIDDLE), *events(logs, "decided", MIDDLE))
