@@ -251,11 +251,12 @@ class VoteBook:
     def _start(self, event: Event) -> None:
         node, held = event["node"], event.get("last")
         log = self.logs.setdefault(node, NodeLog())
-        if event.get("joins") and held == 0:  # a new journal in this seat knows no term yet
+        if held == 0:  # it may be a new journal in this seat, which knows no term yet
             log.term = 0
-            log.is_successor = not log.lives
+            if event.get("joins"):
+                log.is_successor = not log.lives
         log.lives.append(ProcessLife(held if isinstance(held, int) else None))
-        log.granting = None
+        log.granting, log.turned = None, (0, 0, 0)  # grants are not stored: a late one may reach the next process
         if isinstance(event.get("nodes"), int):
             self.size = max(self.size, event["nodes"])
             self._voters.setdefault(held if isinstance(held, int) else 0, Voters(event["nodes"]))

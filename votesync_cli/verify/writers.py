@@ -9,7 +9,7 @@ A grant is (term, round, attempt); a higher one supersedes a lower one. What is 
 4. A turn is written by a node that is neither its owner nor the leader, who writes for absent owners.
 5. A turn is written at bytes that are not its own.
 6. A turn was never granted, though the leader's log goes on behind the place where the grant would stand.
-7. A node writes under a grant after its own log shows that it knew of a newer one.
+7. A node writes under a grant after its own log shows that the same process knew of a newer one.
 
 What is not wrong: a writer that has not heard yet that its grant was superseded repeats decided bytes where they
 belong. A node's `turn` line may list stretches that it wrote under an earlier attempt of the same round.

@@ -139,7 +139,7 @@ def test_votes_for_another_digest_do_not_count(tmp_path):
 
 
 def _proposed_twice() -> Logs:
-    """The last round, which is decided without a line, follows a ballot of the same size that its leader alone had voted for."""
+    """The last round, which is decided without a line, follows a ballot of the same size that only its leader voted for."""
     logs, last = logs_of(ROUNDS, term=2), len(ROUNDS)
     drop(logs, *events(logs, "decided", last))
     for node in range(NODES):
