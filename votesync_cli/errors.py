@@ -20,6 +20,10 @@ class VotesyncError(Exception):
         self.message = message
         self.hint = hint
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Unpickle without `__init__`, so that an error of `Cluster` finds its way out of a pool of processes."""
+        return BaseException.__new__, (type(self), *self.args), vars(self)
+
 
 class CheckFailed(VotesyncError):
     """A check failed: the file violates a rule, a client failed, a node is not healthy."""

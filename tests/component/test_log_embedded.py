@@ -15,6 +15,7 @@ from tests.component.gateway_node import OneNode
 from tests.ports import free_port
 from tests.waiting import LIMIT, until
 from votesync_cli import Cluster
+from votesync_cli.errors import TimedOut
 
 
 @pytest.fixture(scope="module")
@@ -154,7 +155,7 @@ if __name__ == "__main__":
 def test_errors_find_their_way_out_of_a_pool():
     unknown = votesync.Unknown("maybe", "session", 7)
     unknown.written = ["an entry"]
-    for error in (unknown, votesync.NotWritten("no"), ConfigError("PORT", "x", "a number")):
+    for error in (unknown, votesync.NotWritten("no"), ConfigError("PORT", "x", "a number"), TimedOut("late", "wait")):
         copy = pickle.loads(pickle.dumps(error))  # noqa: S301 - made in this line
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
 
