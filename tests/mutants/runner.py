@@ -123,6 +123,7 @@ def _run_seeds(root: Path, count: int, seconds: float) -> Verdict:
 
 def _inside(root: Path, seconds: float, *arguments: str) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, "PYTHONPATH": str(root), "PYTHONDONTWRITEBYTECODE": "1", "NO_COLOR": "1"}
+    environment["MALLOC_ARENA_MAX"] = "1"  # or each thread reserves 64 MiB of the limited address space for good
     return subprocess.run(
         [sys.executable, "-m", "tests.mutants.inside", *arguments],
         cwd=root,
