@@ -63,7 +63,7 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks and all suites; about six minutes on two cores
+test: $(TESTS) ## Run the checks and all suites; six to eight minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)

@@ -70,7 +70,7 @@ def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     assert "2 failed, 1 passed" in report, report
     error, violation = report.partition("= FAILURES =")[2].split("\n____")[1:]
     assert "There is no node 7 in compose.yml.\nE       Node ids go from 0 to 0." in error
-    assert "passes 10 of 11 rules" in error
+    assert "passes 11 rules" in error
     assert "leads term 1" in error
     assert "no-loss: message 1 of session send-" in violation
     assert "| Mensagem: client send-" in violation
