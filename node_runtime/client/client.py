@@ -322,7 +322,9 @@ class Client:
         while self._unsent and not link.is_choked:
             first = self.last_seq - len(self._unsent) + 1
             taken = [self._unsent.popleft() for _ in range(min(_BATCH, len(self._unsent)))]
-            items = [item if item.seq == seq else item._replace(seq=seq) for seq, item in enumerate(taken, first)]
+            items = [  # close the gaps of `withdraw`; what a node may have keeps its number
+                item._replace(seq=seq) if item.seq > max(seq, self._invoked) else item for seq, item in enumerate(taken, first)
+            ]
             try:
                 self._record(items, link.node)
             except OSError as error:  # every message must be in the history before it is sent
