@@ -107,7 +107,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, optio
 
 
 @long
-@pytest.mark.parametrize("version", ["1274c96", "549f58a"])
+@pytest.mark.parametrize("version", ["1274c96", "549f58a", "229abfe"])
 def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
     project.start_with(code_of(version, tmp_path / "old"), *steady)

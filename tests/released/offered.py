@@ -1,10 +1,11 @@
-"""What a version offers to programs in Python: the names that docs/PYTHON.md leads to, each with its parameters.
+"""What a version offers to programs in Python: the names that docs/PYTHON.md and CLIENT.md lead to, with their parameters.
 
 Run as a program, with a release first in PYTHONPATH, it prints the `python-names.json` of that release.
 """
 
 import ast
 import importlib
+import importlib.util
 import inspect
 import json
 import re
@@ -19,6 +20,9 @@ NAMES = (  # what the page imports, and what no annotation names: the parts of a
     "votesync_cli.result:Table",
     "node_runtime.protocol.config:LoadConfig",
 )
+CLIENT = ("open", "open_async", "Log", "AsyncLog", "LogHandler", "Entry", "NotWritten", "Unknown", "NoClusterError")
+# Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
+UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "seq_of", "stop", "withdraw"}}
 OURS = ("votesync_cli.", "node_runtime.")
 
 
@@ -28,6 +32,7 @@ def members(owner):
     for base in (base for base in owner.__mro__ if base.__module__.startswith(OURS)):
         names |= {*vars(base), *vars(base).get("__annotations__", ())}
         names |= {*re.findall(r"self\.(\w+)(?::[^=\n]+)? = ", inspect.getsource(base))}
+    names -= UNDOCUMENTED.get(owner.__name__, set())
     return sorted(name for name in names if not name.startswith("_") or re.fullmatch(r"__a?(enter|exit|iter)__", name))
 
 
@@ -66,6 +71,8 @@ def _defined(module):
 def offered():
     """`module:Class.member` -> its parameters."""
     todo = [*NAMES, *(name for module in MODULES for name in _defined(module))]
+    if importlib.util.find_spec("votesync") is not None:  # since 0.2.0
+        todo += [f"votesync:{name}" for name in CLIENT]
     names = {}
     for name in todo:  # grows meanwhile
         if name not in names:
@@ -75,6 +82,8 @@ def offered():
             names |= {name: parameters(value)} | {f"{name}.{member}": parameters(one) for member, one in inner.items()}
             todo += [result for one in (value, *inner.values()) for result in _results(one)]
     options = importlib.import_module("votesync_cli.flags").ClusterOptions  # `Cluster` passes its further keywords on to this
+    if hasattr(options, "parameters"):  # since 0.2.0, its signature is just `**settings`
+        return names | {"options": [f"{option.name}=" for option in options.parameters()]}
     return names | {"options": parameters(options)}
 
 

@@ -17,6 +17,10 @@ def test_a_program_that_uses_cluster_and_client(tmp_path):
     run(str(HERE / "549f58a" / "program.py"), directory=tmp_path)
 
 
+def test_a_program_that_imports_votesync(tmp_path):
+    run(str(HERE / "229abfe" / "program.py"), directory=tmp_path)
+
+
 @pytest.mark.long
 def test_tests_that_use_the_fixture(tmp_path):
     file = HERE / "549f58a" / "with_pytest.py"

@@ -10,8 +10,9 @@ from tests.cli import votesync
 from tests.released.replay import HERE, unpack
 
 RUNS = ["1274c96/run", "1274c96/chaos-run", "549f58a/copies-run", "1274c96/turns", "549f58a/members", "549f58a/foreign"]
-KILLED = ["1274c96/killed", "549f58a/copies"]  # all nodes at once
-REMOVED = ["1274c96/turns", "549f58a/members"]  # with `down`
+RUNS += ["229abfe/compacted-run", "229abfe/defaults-run"]
+KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted"]  # all nodes at once
+REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults"]  # with `down`
 
 
 @pytest.mark.parametrize("name", RUNS)
