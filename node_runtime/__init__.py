@@ -18,4 +18,4 @@ executes its output; `daemon` is the process around the driver.
 
 from __future__ import annotations
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
