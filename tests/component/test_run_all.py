@@ -1,5 +1,7 @@
 """`make test` and `make long` run everything, regardless of failures, and print a summary."""
 
+import re
+
 from tests.run_all import main
 
 
@@ -10,5 +12,5 @@ def test_a_failure_stops_nothing_and_the_table_shows_what_to_repeat(tmp_path, mo
     said = capfd.readouterr().out
     assert "bad one" in said
     assert said.splitlines()[-2].endswith("FAILED, again: make bad WORD=one")
-    assert said.splitlines()[-1].split() == ["good", "0", "passed"]
+    assert re.fullmatch(r"good +\d+  passed", said.splitlines()[-1])
     assert main(["good"]) == 0
