@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import sys
 
-USAGE = """usage: python -m node_runtime node | links | client [send …] | bench …
+USAGE = """usage: python -m node_runtime node | links | client [send … | full-speed] | bench …
        | ctl status|health|fault|faults|heal … | supervise COMMAND…"""
 
 

@@ -28,6 +28,7 @@ from node_runtime.protocol.messages import MAX_SEQ
 T = TypeVar("T")
 
 CATCH_UP = 1.0
+FULL_SPEED = "full-speed"  # the argument with which `votesync wait` ends the default rate of a running client
 _SIGNALS = {signal.SIGTERM: 143, signal.SIGINT: 130}
 
 
@@ -192,6 +193,8 @@ async def _produce(client: Client, config: LoadConfig, progress: Progress, laten
     loop = asyncio.get_running_loop()
     pace = Pace.in_step(config.rate, loop.time())
     for seq in range(progress.acked + 1, progress.last + 1):
+        if pace.rate and config.is_rate_default and _take_full_speed_request(config):
+            pace.rate = 0.0
         if (wait := pace.wait(loop.time())) > 0:
             await until(enough, asyncio.sleep(wait))
         if enough.is_set():
@@ -202,6 +205,21 @@ async def _produce(client: Client, config: LoadConfig, progress: Progress, laten
         assert given == seq, (given, seq)
         latencies.start(seq)
     await client.drain()
+
+
+def _take_full_speed_request(config: LoadConfig) -> bool:
+    """Return whether full speed was requested, and remove the request, so that the next batch can be watched again."""
+    try:
+        config.full_speed_request.unlink()
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def request_full_speed(config: LoadConfig) -> None:
+    """Ask the client with this configuration to finish its batch. A file, unlike a signal, also reaches one that is starting."""
+    config.full_speed_request.parent.mkdir(parents=True, exist_ok=True)
+    config.full_speed_request.touch()
 
 
 async def until(stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
@@ -237,8 +255,13 @@ async def _last_seq(config: LoadConfig, acked: int, credentials: Credentials) ->
 def main(argv: Sequence[str]) -> int:
     """`client`: returns the exit code."""
     try:
+        if list(argv) == [FULL_SPEED]:
+            request_full_speed(LoadConfig.from_env(os.environ))
+            return 0
         if argv:
-            raise ConfigError("arguments", " ".join(argv), "nothing, or: send [--node HOST:PORT …] [--session NAME]")
+            raise ConfigError(
+                "arguments", " ".join(argv), f"nothing, {FULL_SPEED}, or: send [--node HOST:PORT …] [--session NAME]"
+            )
         return _batch_main(LoadConfig.from_env(os.environ), Credentials.from_env(os.environ))
     except (NodeError, OSError) as error:
         print(f"client: {error}", file=sys.stderr)  # noqa: T201 - a process says why it ends

@@ -318,7 +318,8 @@ HISTORY_VERSION = 1  # of the format of the histories in it
 class LoadConfig:
     """The configuration of a client. `rate` is messages a second, 0 as fast as they are acknowledged.
 
-    `messages` is None where nobody knows how many will come.
+    `messages` is None where nobody knows how many will come. `is_rate_default`: the rate only keeps the cluster slow enough to
+    watch (WATCH_RATE, not RATE), and ends when somebody waits for the client.
     """
 
     id: int
@@ -331,6 +332,12 @@ class LoadConfig:
     text: str = "{seq}"
     timeout: float | None = None
     cluster: str | None = None
+    is_rate_default: bool = False
+
+    @property
+    def full_speed_request(self) -> Path:
+        """The file whose existence asks this client to send the rest of its batch at full speed."""
+        return self.history.with_suffix(".full-speed")
 
     @property
     def history(self) -> Path:
@@ -351,18 +358,25 @@ class LoadConfig:
         if text_fault(text) is not None:
             raise ConfigError("TEXT", text, "one line of at most 16384 bytes; {seq} is replaced by the number of the message")
         timeout = _number(env, "TIMEOUT", 0.0, 0, 1e9)
+        is_rate_default = has_default_rate(env)
         return cls(
             id=number,
             nodes=own_first(number, parse_peers("NODES", env.get("NODES", ""))),
             session=session,
             shared_dir=env.get("SHARED_DIR") or "/shared",
             messages=int(_number(env, "MESSAGES", 50, 0, MAX_SEQ // 2, whole=True)),
-            rate=_number(env, "RATE", 0.0, 0, 1e9),
+            rate=_number(env, "WATCH_RATE" if is_rate_default else "RATE", 0.0, 0, 1e9),
             in_flight=int(_number(env, "IN_FLIGHT", 1, 1, 1_000_000, whole=True)),
             text=text,
             timeout=timeout or None,
             cluster=env.get("CLUSTER") or None,
+            is_rate_default=is_rate_default,
         )
+
+
+def has_default_rate(env: Mapping[str, str]) -> bool:
+    """Whether a client with this environment sends slowly only so that it can be watched. RATE is the user's own choice."""
+    return bool(env.get("WATCH_RATE")) and not env.get("RATE")
 
 
 def own_first(number: int, nodes: Mapping[NodeId, Address]) -> tuple[tuple[NodeId, Address], ...]:

@@ -114,7 +114,7 @@ def test_rule_47_directories_are_mounted_and_never_the_file():
     ("old", "new", "name", "value"),
     [
         ('MESSAGES: "50"', "MESSAGES: 7", "MESSAGES", "7"),
-        ('RATE: "1"', "RATE: 2.5", "RATE", "2.5"),
+        ('WATCH_RATE: "1"', "RATE: 2.5", "RATE", "2.5"),
         ('ROUND_WINDOW_MS: "10"', "ROUND_WINDOW_MS: 0", "ROUND_WINDOW_MS", "0"),
         ('WRITER: "turns"', "WRITER: winner", "WRITER", "winner"),
         ('MESSAGES: "50"', 'MESSAGES: "${HOW_MANY:-12}"', "MESSAGES", "12"),

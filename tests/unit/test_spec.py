@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.protocol.config import TUNABLES, NodeConfig
+from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.project.spec import OPTIONS, SETTINGS, ClusterSpec, client_service, node_service, project_name, spec_from
@@ -121,7 +121,9 @@ def test_options_override_stored_settings_which_override_defaults():
 )
 def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored, asked, pace):
     spec = spec_from(stored, asked, cluster="c", image="i", uid=1, gid=1)
-    assert spec.client_environment(0)["RATE"] == pace
+    client = LoadConfig.from_env(spec.client_environment(0))
+    assert (client.rate, client.is_rate_default) == (float(pace), pace == "1")
+    assert not LoadConfig.from_env(spec.client_environment(0) | {"RATE": "1"}).is_rate_default
     again = spec_from(spec.settings(), {}, cluster="c", image="i", uid=1, gid=1)
     assert again == spec
 

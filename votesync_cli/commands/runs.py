@@ -14,6 +14,7 @@ from votesync_cli.engines.context import compose_sources, open_engine, read_or_b
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.jsonlines import json_objects
 from votesync_cli.progress import say
+from votesync_cli.project.spec import WATCHED
 from votesync_cli.result import Answer, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.extent import files_in
@@ -61,6 +62,8 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
     record = _named_run(place, run)
     files = tuple((name, status.st_size) for name, status in store.files_of(record.path) if not name.startswith("."))
     settings = store.read_json(record.path / store.SETTINGS)
+    if isinstance(cluster := settings.get("cluster"), dict) and cluster:
+        cluster.setdefault("rate", WATCHED)  # compose files leave out the default rate
     listed = Listed.of(record, store.latest(place) if record.path.parent == place else None)
     spoken = run if Path(run).exists() or (listed.latest and run == store.LATEST) else record.name
     deeds = tuple(json_objects(lines_of(*files_in(record.path / store.DEEDS))))

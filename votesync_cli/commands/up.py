@@ -100,7 +100,8 @@ def _summary(project: ComposeProject, engine: str, done: Sequence[Operation], no
 def _duration(project: ComposeProject) -> str:
     """How long the clients send, if a rate was chosen."""
     try:
-        sent = [(int(client.environment["MESSAGES"]), float(client.environment["RATE"])) for client in project.clients]
+        environments = [client.environment for client in project.clients]
+        sent = [(int(environment["MESSAGES"]), float(environment.get("RATE") or 0)) for environment in environments]
         seconds = max((messages / rate for messages, rate in sent if rate), default=0.0)
     except (KeyError, ValueError):  # a file written by hand; the client says what is wrong with it
         return ""

@@ -9,17 +9,19 @@ from typing import Annotated
 
 import typer
 
+from node_runtime.protocol.config import has_default_rate
 from votesync_cli.common import Common
 from votesync_cli.engines.base import ENDED, Engine, Observed, no_such_service
 from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import why_idle
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.polling import each, ticks
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.flags import seconds
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer
 
+REQUEST_TIMEOUT = 30.0  # seconds for starting a Python beside a client
 BY_SIGNAL = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
 LimitOption = Annotated[
@@ -30,6 +32,9 @@ LimitOption = Annotated[
 
 def wait(common: Common, timeout: LimitOption = None) -> Answer:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
+
+    Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
+    unless you chose a rate with `up --rate`.
 
     Examples:
       votesync wait --timeout 60 && votesync verify
@@ -48,6 +53,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     Raises: CommandFailed where one does not exist, TimedOut.
     """
     waiting, reported, has_looked_again = -1, set[str](), False
+    slow = {client.name for client in project.clients if has_default_rate(client.environment)}
     for _ in ticks(deadline - time.monotonic()):
         seen = {service.service: service for service in engine.observe(project)}
         if missing := [client.name for client in project.clients if client.name not in seen]:
@@ -60,6 +66,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         if len(running) != waiting:
             waiting = len(running)
             say(f"Waiting for {waiting} of {len(clients)} clients")
+        ready = [client.service for client in running if client.service in slow and client.state == "running"]
+        slow.difference_update(ready)
+        request_full_speed(engine, project, ready)
         idle = set(filter(None, map(why_idle, running)))
         for why in sorted(idle - reported):
             say(why)
@@ -67,6 +76,23 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4]) + " …" * (len(running) > 4)
     why = "".join(f" {line}" for line in sorted(idle))
     raise TimedOut(f"Timed out waiting for {names}.{why}", "See `votesync status`, or wait longer with --timeout.")
+
+
+def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
+    """Ask running clients to send the rest of their messages at once, and report those that could not be asked."""
+    if not names:
+        return
+    command = ["python", "-m", "node_runtime", "client", "full-speed"]
+    results, errors = each(names, lambda name: engine.run(project, name, command, timeout=REQUEST_TIMEOUT))
+    problems = {name: error.message for name, error in errors.items()}
+    for name, result in results.items():
+        if result.code != 0:
+            problems[name] = result.stderr.decode(errors="replace").strip()
+    if not problems:
+        return
+    for service in engine.observe(project):
+        if service.service in problems and service.state not in ENDED:  # a client that has just finished is no problem
+            say(f"{service.service} goes on at its default rate: {problems[service.service]}")
 
 
 def client_summary(clients: Sequence[Observed], last_words: Mapping[str, str]) -> Answer:

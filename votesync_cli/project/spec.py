@@ -59,7 +59,9 @@ class ClusterSpec(Tunables):
     clients: int | None = _option(None, "--clients N", "Number of clients; default: one per node")
     messages: int = _option(50, "--messages N", "Messages per client")
     rate: float | None = _option(
-        None, "--rate R", "Messages per second and client, 0: no limit; default: 1, or 0 with --messages or --in-flight"
+        None,
+        "--rate R",
+        "Messages per second and client, 0: no limit; default: 1 until `votesync wait`, or 0 with --messages or --in-flight",
     )
     in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client")
     writer: Literal["turns", "winner"] = _option(
@@ -196,7 +198,7 @@ class ClusterSpec(Tunables):
             "CLUSTER": self.cluster,
             "NODES": format_peers(peers),
             "MESSAGES": str(self.messages),
-            "RATE": f"{self.pace:g}",
+            "WATCH_RATE" if self.rate is None else "RATE": f"{self.pace:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
             **({"TLS_CA": f"{TLS_DIR}/ca.pem", "CLIENT_TOKEN_FILE": f"{TLS_DIR}/token"} if self.is_secured else {}),
