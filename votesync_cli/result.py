@@ -63,11 +63,12 @@ class Result(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A result that consists only of its page and its rows."""
+    """A result that consists only of its page and its rows. `errors` are lines for stderr, where a redirection cannot hide them."""
 
     page: Sequence[Part]
     rows: Sequence[Mapping[str, Any]]
     exit_code: int = 0
+    errors: Sequence[str] = ()
 
     def to_json(self) -> Sequence[Mapping[str, Any]]:
         """The rows."""

@@ -24,6 +24,7 @@ from typer.core import TyperCommand, TyperGroup
 from node_runtime import platform
 from votesync_cli.common import Common
 from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.progress import say
 from votesync_cli.streams import settle_streams
 
 Verb = Callable[..., Any]  # returns a `Result`, several as they come, or an exit code
@@ -203,6 +204,8 @@ def _print(result: Any, common: Common) -> int:
 
         page.show_result(result, common)
     sys.stdout.flush()
+    for line in getattr(result, "errors", ()):
+        say(line)
     return int(result.exit_code)
 
 

@@ -48,9 +48,9 @@ async def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way
     async with OneNode() as node:
         replies: list[dict[str, Any]] = []
         await send_lines(Order(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
-        page = receipts(replies, 2, before=5).page
-        assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in "".join(map(str, page))
-        assert "--encoding cp1252" in str(page[-2])
+        errors = receipts(replies, 2, before=5).errors
+        assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in errors[0]
+        assert "--encoding cp1252" in errors[-2]
 
 
 async def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():

@@ -90,7 +90,8 @@ def test_send_fails_if_a_line_is_not_acknowledged():
     assert send.receipts([good], 2).exit_code == 1
     failed = send.receipts([good, bad], 2)
     assert failed.exit_code == 1
-    assert failed.page[1:] == ["s: not acknowledged: no majority", "1 of 2 lines was not acknowledged."]
+    assert failed.page == ["s #1: round 3, byte 77"]
+    assert failed.errors == ("s: not acknowledged: no majority", "1 of 2 lines was not acknowledged.")
 
 
 def test_doctor_fails_only_for_missing_requirements():

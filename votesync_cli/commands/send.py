@@ -111,20 +111,37 @@ def send_batches(
 
 
 def receipts(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) -> Answer:
-    """A line for each reply, and how many of the lines that were sent have no acknowledgement; exit code 1 where one has none.
+    """Return a line for each written message and an error for each other one. The exit code is 1 if there are errors.
 
-    `before`: so many lines of the input came before these.
+    `asked` lines were sent, and `before` lines of the input came before them.
     """
-    lines, acks = [], [{**reply, "line": before + reply["line"]} if "line" in reply else reply for reply in replies]
-    for ack in acks:
-        byte = f", byte {ack['offset']}" if ack.get("offset") is not None else ""
-        place = f"round {ack['round']}{byte}" if ack.get("round") is not None else "already written"
-        code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
-        fate = place if ack.get("ok") else f"not acknowledged{code}: {ack.get('error', 'no reason given')}"
-        number = f" #{ack['seq']}" if ack.get("seq") is not None else f", line {ack['line']}" if "line" in ack else ""
-        lines.append(f"{ack.get('session')}{number}: {fate}")
+    acks = [{**reply, "line": before + reply["line"]} if "line" in reply else reply for reply in replies]
+    written = [f"{_name_message(ack)}: {_describe_position(ack)}" for ack in acks if ack.get("ok")]
+    errors = [f"{_name_message(ack)}: {_describe_failure(ack)}" for ack in acks if not ack.get("ok")]
     if any("byte" in ack for ack in acks):
-        lines.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
-    if lost := asked - sum(1 for ack in acks if ack.get("ok")):
-        lines.append(f"{lost} of {plural(asked, 'line')} {'was' if lost == 1 else 'were'} not acknowledged.")
-    return Answer(lines, acks, 1 if lost else 0)
+        errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
+    missing = asked - len(written)
+    if missing:
+        errors.append(f"{missing} of {plural(asked, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")
+    return Answer(written, acks, 1 if missing else 0, tuple(errors))
+
+
+def _name_message(ack: Mapping[str, Any]) -> str:
+    if ack.get("seq") is not None:
+        return f"{ack.get('session')} #{ack['seq']}"
+    if "line" in ack:
+        return f"{ack.get('session')}, line {ack['line']}"
+    return str(ack.get("session"))
+
+
+def _describe_position(ack: Mapping[str, Any]) -> str:
+    if ack.get("round") is None:
+        return "already written"
+    if ack.get("offset") is None:
+        return f"round {ack['round']}"
+    return f"round {ack['round']}, byte {ack['offset']}"
+
+
+def _describe_failure(ack: Mapping[str, Any]) -> str:
+    code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
+    return f"not acknowledged{code}: {ack.get('error', 'no reason given')}"
