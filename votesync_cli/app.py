@@ -18,42 +18,59 @@ from votesync_cli.common import Common
 from votesync_cli.engines.choice import ENGINES
 from votesync_cli.verbs import VerbGroup, Verbs
 
-# Verb -> the module that defines it as a function (or a group of verbs), and its line in `votesync --help`.
-VERBS = {
-    "up": ("commands.up", "Create and start a cluster"),
-    "down": ("commands.down", "Stop and remove a cluster"),
-    "generate": ("commands.generate", "Write compose.yml without starting anything"),
-    "ps": ("commands.ps", "List services"),
-    "status": ("commands.status", "Show the role, term and progress of each node"),
-    "tail": ("commands.tail", "Show votes as they happen"),
-    "top": ("commands.top", "Show the whole cluster on one live screen"),
-    "live": ("live.verb", "Show the cluster in the browser, and act on it"),
-    "who": ("commands.top", "Show which node may write and which ones are waiting"),
-    "file": ("commands.file", "Print the shared file, or its furthest copy"),
-    "send": ("commands.send", "Append lines to the shared file"),
-    "access": ("commands.access", "Print what a client on another machine needs"),
-    "wait": ("commands.wait", "Wait until all clients have finished"),
-    "bench": ("commands.bench", "Measure throughput and latency"),
-    "kill": ("commands.nodes", "Kill nodes"),
-    "stop": ("commands.nodes", "Stop nodes gracefully"),
-    "start": ("commands.nodes", "Start nodes that were stopped or killed"),
-    "restart": ("commands.nodes", "Restart nodes"),
-    "replace": ("commands.replace", "Replace a node whose journal is lost"),
-    "pause": ("commands.nodes", "Suspend nodes"),
-    "unpause": ("commands.nodes", "Resume paused nodes"),
-    "fault": ("commands.fault", "Inject faults into links and clocks, list them, heal them"),
-    "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
-    "verify": ("commands.verify", "Check that the shared file follows the rules"),
-    "explain": ("commands.explain", "Explain how a block got its place in the file"),
-    "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
-    "report": ("commands.report", "Create a one-page report of a run"),
-    "runs": ("commands.runs", "Manage recorded runs"),
-    "doctor": ("commands.doctor", "Check the requirements on this machine"),
-    "grade": ("lab.grade.verb", "Grade a node of your own: which promises it keeps"),
-    "demo": ("lab.demo.verb", "Show a vote, a dead leader or a split brain, step by step"),
-    "compare": ("lab.compare.verb", "Compare nodes of your own with votesync's"),
-    "completion": ("commands.completion", "Print a shell completion script"),
+# The sections of `votesync --help`. Each command has the module that defines it and its summary.
+COMMANDS_BY_TASK = {
+    "Main commands": {
+        "up": ("commands.up", "Create and start a cluster"),
+        "tail": ("commands.tail", "Show votes as they happen"),
+        "verify": ("commands.verify", "Check that the shared file follows the rules"),
+    },
+    "Manage a cluster": {
+        "down": ("commands.down", "Stop and remove a cluster"),
+        "status": ("commands.status", "Show the role, term and progress of each node"),
+        "ps": ("commands.ps", "List services"),
+        "wait": ("commands.wait", "Wait until all clients have finished"),
+        "replace": ("commands.replace", "Replace a node whose journal is lost"),
+        "generate": ("commands.generate", "Write compose.yml without starting anything"),
+    },
+    "Write and read messages": {
+        "send": ("commands.send", "Append lines to the shared file"),
+        "file": ("commands.file", "Print the shared file, or its furthest copy"),
+        "access": ("commands.access", "Print what a client on another machine needs"),
+    },
+    "Watch a cluster": {
+        "top": ("commands.top", "Show the whole cluster on one live screen"),
+        "live": ("live.verb", "Show the cluster in the browser, and act on it"),
+        "who": ("commands.top", "Show which node may write and which ones are waiting"),
+    },
+    "Inject faults": {
+        "kill": ("commands.nodes", "Kill nodes"),
+        "stop": ("commands.nodes", "Stop nodes gracefully"),
+        "start": ("commands.nodes", "Start nodes that were stopped or killed"),
+        "restart": ("commands.nodes", "Restart nodes"),
+        "pause": ("commands.nodes", "Suspend nodes"),
+        "unpause": ("commands.nodes", "Resume paused nodes"),
+        "fault": ("commands.fault", "Inject faults into links and clocks, list them, heal them"),
+        "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
+    },
+    "Inspect a run": {
+        "explain": ("commands.explain", "Explain how a block got its place in the file"),
+        "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
+        "report": ("commands.report", "Create a one-page report of a run"),
+        "runs": ("commands.runs", "Manage recorded runs"),
+    },
+    "Teach, grade and measure": {
+        "demo": ("lab.demo.verb", "Show a vote, a dead leader or a split brain, step by step"),
+        "grade": ("lab.grade.verb", "Grade a node of your own: which promises it keeps"),
+        "compare": ("lab.compare.verb", "Compare nodes of your own with votesync's"),
+        "bench": ("commands.bench", "Measure throughput and latency"),
+    },
+    "Set up this machine": {
+        "doctor": ("commands.doctor", "Check the requirements on this machine"),
+        "completion": ("commands.completion", "Print a shell completion script"),
+    },
 }
+VERBS = {name: entry for commands in COMMANDS_BY_TASK.values() for name, entry in commands.items()}
 
 # What people type instead of a verb.
 SYNONYMS = {
@@ -89,6 +106,19 @@ class RootGroup(VerbGroup):
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
         self.commands = {name: TyperCommand(name, short_help=summary) for name, (_, summary) in VERBS.items()}
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """List the commands by task, with all summaries in one column."""
+        width = max(map(len, VERBS))
+        for task, commands in COMMANDS_BY_TASK.items():
+            with formatter.section(task):
+                formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """List the commands first, then the global options."""
+        self.format_commands(ctx, formatter)
+        with formatter.section("Global options"):
+            formatter.write_dl([option.get_help_record(ctx) for option in self.get_params(ctx)])
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the verb that is called, or suggest one."""
@@ -171,15 +201,9 @@ def root(
     ] = None,
     version: Annotated[bool, typer.Option("--version", callback=_version, is_eager=True, help="Show the version.")] = False,
 ) -> None:
-    """Nodes vote on the order of messages and write one shared file.
+    """Run a Raft cluster whose nodes vote on the order of messages and write them to one shared file.
 
-    \b
-    Begin with:
-      votesync up          start a cluster
-      votesync tail        watch its votes
-      votesync verify      check the result
-
-    `votesync COMMAND --help` shows examples, and `votesync demo` has scenarios for a class.
+    `votesync COMMAND --help` shows the options of a command, and examples.
     """
 
 

@@ -26,6 +26,16 @@ def test_every_verb_has_help_with_examples_that_exist(verb):
         check_exists(words)
 
 
+def test_the_help_groups_all_commands_by_task_with_the_main_ones_first():
+    help_text = CliRunner().invoke(app, ["--help"], prog_name="votesync").output
+    sections = re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text)
+    groups = {title: re.findall(r"(?m)^  ([a-z]+) ", body) for title, body in sections}
+    assert next(iter(groups.items())) == ("Main commands", ["up", "tail", "verify"])
+    assert sorted(name for names in groups.values() for name in names) == sorted(VERBS)
+    assert max(map(len, groups.values())) <= 8
+    assert "--engine" in dict(sections)["Global options"]
+
+
 def check_exists(words):
     """Check a verb and its options, without running it."""
     place = words.index("--") if "--" in words else len(words)
