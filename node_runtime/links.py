@@ -18,7 +18,7 @@ from node_runtime.clock import Clock, steady_ticks
 from node_runtime.ending import end_of_service
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
-from node_runtime.net.admin import MAX_LINE, bound_socket, remove_socket
+from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
 from node_runtime.net.faults import INNER_KINDS, FaultPanel
 from node_runtime.net.kept_faults import FAULTS, keep, kept
 from node_runtime.net.listener import Listener
@@ -48,7 +48,7 @@ async def _serve(config: LinksConfig) -> None:
     ended = end_of_service()
     log = LogWriter(STDOUT)
     desk = Desk(config, Relay(config.peers, config.links), log.write)
-    server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), desk.serve), [bound_socket(config.data_dir)])
+    server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), desk.serve), bind_sockets(config.data_dir))
     desk.start()
     try:
         await ended

@@ -1,6 +1,6 @@
 """The admin socket: JSON Lines over a UNIX socket, for `ctl`, healthchecks and the CLI.
 
-Only the node's own user can enter its directory (`control.own_place`). It never opens a port.
+Only the node's own user can open it, in `control.own_place` or in the data directory. It never opens a port.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Admin:
         Raises: OSError when it cannot be bound or another process listens on it.
         """
         loop = asyncio.get_running_loop()
-        self._listener = Listener(lambda: _Asker(self, loop), [bound_socket(self._data_dir)])
+        self._listener = Listener(lambda: _Asker(self, loop), bind_sockets(self._data_dir))
 
     def close(self) -> None:
         """Stop listening and remove the socket."""
@@ -96,7 +96,30 @@ class Admin:
         self._open.pop(asker, None)
 
 
-def bound_socket(data_dir: str) -> socket.socket:
+def bind_sockets(data_dir: str) -> list[socket.socket]:
+    """Bind the admin socket, and make `data_dir`/admin.sock lead to it too, where programs for 0.1.0 look for it.
+
+    That path is a second socket if possible: unlike a link into /tmp, it also works from outside a container.
+
+    Raises: OSError when the first socket cannot be bound or another process listens on it.
+    """
+    first = _bind_first_socket(data_dir)
+    target = f"{own_place(data_dir)}/{SOCKET}"
+    if first.getsockname() != target:  # it is in `data_dir` already
+        return [first]
+    path = os.path.join(data_dir, SOCKET)
+    second = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    try:
+        _bind(second, data_dir)
+    except OSError:  # a directory that a virtual machine shares refuses sockets
+        second.close()
+        with contextlib.suppress(OSError):  # it may refuse links too; votesync itself needs neither
+            os.symlink(target, path)
+        return [first]
+    return [first, second]
+
+
+def _bind_first_socket(data_dir: str) -> socket.socket:
     """The socket for whoever asks the node in `data_dir`; it replaces a stale one left by a killed process.
 
     The socket is in `own_place`; or in `data_dir` if /tmp cannot be used, because it is read-only, full, or somebody else has
@@ -119,11 +142,13 @@ def bound_socket(data_dir: str) -> socket.socket:
 
 
 def remove_socket(data_dir: str) -> None:
-    """Remove the socket of a process that ends."""
+    """Remove the sockets of a process that ends."""
     place = own_place(data_dir)
     for directory in (place, data_dir):
-        with contextlib.suppress(OSError):  # it is in one of them, unless somebody has removed it
-            os.unlink(f"{directory}/{SOCKET}")
+        path = f"{directory}/{SOCKET}"
+        with contextlib.suppress(OSError):  # it may never have been made, or somebody has removed it
+            if not os.path.isfile(path):
+                os.unlink(path)
     with contextlib.suppress(OSError):
         os.rmdir(place)
 
@@ -144,6 +169,8 @@ def _private(directory: str) -> str:
 def _bind(sock: socket.socket, directory: str) -> None:
     """Make the socket, for this user only from the first moment on: some mounts refuse to change its mode later."""
     with reachable(directory) as path:
+        if os.path.islink(path) and not os.path.exists(path):  # a killed node's link to a socket that is gone
+            os.unlink(path)
         _clear(path)
         before = os.umask(0o177)
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import os
 import shutil
@@ -97,14 +98,40 @@ async def test_faults_are_rejected_with_a_hint_if_fault_injection_is_off(tmp_pat
 
 
 @each_loop
-async def test_a_data_directory_takes_no_socket_and_may_have_a_very_long_path(tmp_path):
-    """Directories that a virtual machine shares with its host refuse sockets, or to change their mode."""
+async def test_a_data_directory_may_have_a_very_long_path(tmp_path):
     deep = tmp_path / ("d" * 100) / ("e" * 100)
     deep.mkdir(parents=True)
     async with Bench(deep) as bench:
         assert (await bench.ask(op="status"))["node"] == 0
-        assert not list(deep.iterdir())
+    assert not list(deep.iterdir())
     assert not os.path.exists(control.own_place(str(deep)))
+
+
+@pytest.mark.parametrize("refused", [(), ("sockets",), ("sockets", "links")], ids=["plain", "no sockets", "no links"])
+async def test_the_data_directory_leads_to_the_socket_where_its_file_system_allows(tmp_path, monkeypatch, refused):
+    """Directories that a virtual machine shares with its host refuse sockets, and some refuse links."""
+    bind = socket.socket.bind
+    in_data_dir = tmp_path / control.SOCKET
+
+    def refuse(*_):
+        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+
+    if "sockets" in refused:
+        monkeypatch.setattr(
+            socket.socket, "bind", lambda sock, path: bind(sock, path) if path == socket_of(tmp_path) else refuse()
+        )
+    if "links" in refused:
+        monkeypatch.setattr(os, "symlink", refuse)
+    async with Bench(tmp_path) as bench:
+        assert (await bench.ask(op="status"))["node"] == 0
+        if "links" not in refused:
+            assert stat.S_IMODE(in_data_dir.stat().st_mode) == 0o600
+            with control.reachable(str(tmp_path)) as path:
+                reader, writer = await asyncio.open_unix_connection(path)
+            writer.write(b'{"op":"health"}\n')
+            assert json.loads(await reader.readline())["healthy"] is True
+            writer.close()
+    assert not list(tmp_path.iterdir())
 
 
 async def test_only_the_owner_may_open_the_socket(tmp_path):
