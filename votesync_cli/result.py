@@ -63,7 +63,7 @@ class Result(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A result that consists only of its page and its rows. `errors` are lines for stderr, where a redirection cannot hide them."""
+    """A result that consists only of its page and its rows. `errors` are lines for stderr."""
 
     page: Sequence[Part]
     rows: Sequence[Mapping[str, Any]]

@@ -217,7 +217,7 @@ def _take_full_speed_request(config: LoadConfig) -> bool:
 
 
 def request_full_speed(config: LoadConfig) -> None:
-    """Ask the client with this configuration to finish its batch. A file, unlike a signal, also reaches one that is starting."""
+    """Ask a client to finish its batch. A file, unlike a signal, also reaches a client that is still starting."""
     config.full_speed_request.parent.mkdir(parents=True, exist_ok=True)
     config.full_speed_request.touch()
 

@@ -108,7 +108,7 @@ async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_t
         batches = iter([b"no\x00\n", ODD.encode()])
         sent = partial(send_batches, over_the_network(access, None, failover=True), batches, "job", None, None, timeout=LIMIT)
         answers = await asyncio.to_thread(lambda: list(sent()))
-        assert [answer.page[-1] for answer in answers] == [
+        assert [(answer.errors or answer.page)[-1] for answer in answers] == [
             "1 of 1 line was not acknowledged.",
             "2 of 4 lines were not acknowledged.",
         ]
