@@ -7,7 +7,8 @@
 A test fails if the shared file breaks a rule, whatever else it checks. pytest's report of a failure has the counterexample, the
 last votes and the place of the recorded run.
 
-pytest imports this module whenever it starts, so everything else is imported when a test needs it.
+pytest imports this module whenever it starts, so everything else is imported when a test needs it. For the same
+reason it uses nothing that old versions of pytest lack.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ if TYPE_CHECKING:
 MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
 votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
 LAST_ROUNDS = 10  # that a report of a failure shows
-_CLUSTER = pytest.StashKey["Cluster"]()
-_FAILED = pytest.StashKey[bool]()
+# Attributes of a test item. pytest has a stash for that, but only since version 7.
+_CLUSTER = "_votesync_cluster"
+_FAILED = "_votesync_failed"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -60,28 +62,30 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
     directory = Path(tempfile.mkdtemp(prefix="votesync-", dir=tmp_path))  # a name of its own: containers share theirs
     cluster = Cluster(directory=directory, **options)
     cluster.up()
-    request.node.stash[_CLUSTER] = cluster
+    setattr(request.node, _CLUSTER, cluster)
     yield cluster
-    cluster.close(keep=request.node.stash.get(_FAILED, False))
+    cluster.close(keep=getattr(request.node, _FAILED, False))
 
 
-@pytest.hookimpl(hookwrapper=True)
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
-    """After a test that passes: fail it if the shared file breaks a rule."""
-    outcome: Any = yield
-    cluster = pyfuncitem.stash.get(_CLUSTER, None)
-    if cluster is None or outcome.excinfo is not None or not _options(pyfuncitem).get("verify", True):
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """After a test that passes: fail it if the shared file breaks a rule.
+
+    pytest's own hook runs the test first, and skips this one if the test fails. A hook wrapper could fail a test only
+    with pluggy 1.1 or newer.
+    """
+    cluster = getattr(item, _CLUSTER, None)
+    if cluster is None or not _options(item).get("verify", True):
         return
-    from votesync_cli.errors import Inconclusive, VotesyncError
+    from votesync_cli.errors import Inconclusive
 
     try:
         report = cluster.verify()
-        if report.failed:
-            outcome.force_exception(pytest.fail.Exception(report.sentence, pytrace=False))
     except Inconclusive:
         return  # nothing was written
-    except VotesyncError as error:
-        outcome.force_exception(error)
+    if report.failed:
+        pytest.fail(report.sentence, pytrace=False)
+    item.add_report_section("call", "votesync verify", report.sentence)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -89,9 +93,9 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     """Add to the report of a failure what the cluster can tell about it."""
     outcome: Any = yield
     report = outcome.get_result()
-    cluster = item.stash.get(_CLUSTER, None)
+    cluster = getattr(item, _CLUSTER, None)
     if report.failed and report.when == "call" and cluster is not None:
-        item.stash[_FAILED] = True
+        setattr(item, _FAILED, True)
         report.sections += _evidence(cluster)
 
 

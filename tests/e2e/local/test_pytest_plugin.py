@@ -63,6 +63,14 @@ def test_it_is_no_node_of_votesync(votesync):
     assert "1 passed" in done.stdout, done.stdout
 
 
+def test_a_pytest_without_a_stash_runs_other_tests(tmp_path):
+    """pytest 6 loads the plugin too, in projects that have nothing to do with votesync."""
+    (tmp_path / "no_stash.py").write_text("import pytest\ndel pytest.StashKey, pytest.Stash\n")
+    file = tmp_path / "test_other.py"
+    file.write_text("def test_passes(): pass\ndef test_fails(): assert False\n")
+    assert "1 failed, 1 passed" in run(file, tmp_path, "-p", "no_stash").stdout
+
+
 def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     file = tmp_path / "test_failing.py"
     file.write_text(FAILING)
