@@ -36,6 +36,7 @@ FileArgument = Annotated[
 SelfTestOption = Annotated[
     bool, typer.Option("--self-test", help="Damage copies of the file and show that each damage is detected.")
 ]
+StrictOption = Annotated[bool, typer.Option("--strict", help="Exit with 3 if any rule is not fully checked.")]
 JournalsOption = Annotated[
     Path | None,
     typer.Option("--journals", metavar="DIR", help="The nodes' data directories; default: the cluster's.", readable=False),
@@ -50,6 +51,7 @@ def verify(
     journals: JournalsOption = None,
     self_test: SelfTestOption = False,
     run: RunOption = None,
+    strict: StrictOption = False,
 ) -> Report | Answer:
     """Check that a file follows the rules. The exit code is 1 for a violation, 3 if there is nothing to check.
 
@@ -57,9 +59,12 @@ def verify(
       votesync verify                 the project's output.txt, with all evidence
       votesync verify other.txt       any file, by its text alone
       votesync verify --run latest    the last recorded run
+      votesync verify --strict        for CI: missing evidence is not a pass
     """
     if run is not None and target is not None:
         raise UsageError("FILE and --run cannot be combined.", "A run brings its own output.txt: omit FILE.")
+    if strict and self_test:
+        raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = Overrides(history, votes, journals)
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
@@ -74,7 +79,7 @@ def verify(
     is_copy = target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir()
     report = _checked_copy(common, case.file, evidence) if is_copy else _checked(common, case.file, evidence, case.size)
     case.save_verdict("verify", report.to_json())
-    return report
+    return replace(report, is_strict=strict)
 
 
 # \b keeps Click from wrapping these lines.

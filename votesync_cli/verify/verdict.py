@@ -11,8 +11,9 @@ from typing import Any
 from votesync_cli.jsonlines import pick
 from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.verify.promises import promise_of
+from votesync_cli.verify.summary import Summary, describe, summarize
 
-MOST_NAMED = 3  # rules that were not checked, in the sentence
+STRICT = "--strict requires every rule to be fully checked."
 
 
 class Status(StrEnum):
@@ -39,11 +40,12 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Counterexample:
-    """One violation: what is wrong in a sentence, the blocks that show it, and the votes behind them."""
+    """One violation: what is wrong in a sentence, the blocks that show it, the votes behind them, and what to do."""
 
     what: str
     places: tuple[Place, ...] = ()
     votes: tuple[Mapping[str, Any], ...] = ()
+    hint: str = ""
 
     @property
     def quote(self) -> Quote:
@@ -58,12 +60,33 @@ class Counterexample:
 
     def to_json(self) -> dict[str, Any]:
         """For `--json`."""
-        return {"what": self.what, "places": [place.to_json() for place in self.places], "votes": [dict(v) for v in self.votes]}
+        row = {"what": self.what, "places": [place.to_json() for place in self.places], "votes": [dict(v) for v in self.votes]}
+        return row | {"hint": self.hint} if self.hint else row
+
+
+@dataclass(frozen=True, slots=True)
+class Coverage:
+    """The evidence covers `checked` of `total` things for a rule. `unit` names one of them, such as "message"."""
+
+    checked: int
+    total: int
+    unit: str
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether there was something to check, and all of it was checked."""
+        return 0 < self.total <= self.checked
+
+    def __str__(self) -> str:
+        return f"{self.checked:,} of {plural(self.total, self.unit)}"
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Of one rule. `detail` says what was looked at, `needs` what is missing, `violations` how many were found."""
+    """Of one rule. `detail` says what was looked at, `needs` what is missing, `violations` how many were found.
+
+    `damaged` names the evidence that is at fault, if the rule fails for no fault of the file.
+    """
 
     rule: str
     status: Status
@@ -71,22 +94,40 @@ class Verdict:
     needs: str = ""
     violations: int = 0
     counterexample: Counterexample | None = None
+    coverage: Coverage | None = None
+    damaged: str = ""
+
+    @property
+    def is_partly_checked(self) -> bool:
+        """Whether the rule holds for a part of the run, and evidence is missing for the rest."""
+        return self.status is Status.NOT_CHECKED and self.coverage is not None and self.coverage.checked > 0
 
     @property
     def summary(self) -> str:
         """The violations, what was looked at, and what is missing."""
-        violations = plural(self.violations, "violation") if self.violations else ""
-        return "; ".join(filter(None, [violations, self.detail, f"needs {self.needs}" if self.needs else ""]))
+        parts = [
+            plural(self.violations, "violation") if self.violations else "",
+            f"checked for only {self.coverage}" if self.is_partly_checked else "",
+            self.detail,
+            f"needs {self.needs}" if self.needs else "",
+        ]
+        return "; ".join(filter(None, parts))
 
     def to_json(self) -> dict[str, Any]:
         """For `--json`; empty parts are left out."""
-        more = pick(self, "needs", "violations") | {"counterexample": self.counterexample and self.counterexample.to_json()}
-        return {"rule": self.rule, "status": str(self.status), "detail": self.detail} | {k: v for k, v in more.items() if v}
+        optional = pick(self, "needs", "violations", "damaged")
+        optional["counterexample"] = self.counterexample and self.counterexample.to_json()
+        optional["coverage"] = self.coverage and pick(self.coverage, "checked", "total", "unit")
+        row = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
+        return row | {name: value for name, value in optional.items() if value}
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The result of one `verify`; sizes are in bytes, `seconds` is the running time."""
+    """The result of one `verify`; sizes are in bytes, `seconds` is the running time.
+
+    `unchecked_bytes` follow the first `size` bytes of a recorded file, and are newer than its evidence.
+    """
 
     file: str
     size: int
@@ -96,6 +137,8 @@ class Report:
     seconds: float
     verdicts: tuple[Verdict, ...]
     notes: tuple[str, ...] = ()
+    unchecked_bytes: int = 0
+    is_strict: bool = False
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -108,37 +151,48 @@ class Report:
         return tuple(verdict for verdict in self.verdicts if verdict.status is Status.NOT_CHECKED)
 
     @property
+    def is_empty(self) -> bool:
+        """Whether there was nothing to check."""
+        return self.size == 0 and not self.failed
+
+    @property
+    def is_fully_checked(self) -> bool:
+        """Whether the evidence covered every rule for all of the file."""
+        return not self.unchecked and not self.unchecked_bytes
+
+    @property
     def exit_code(self) -> int:
-        """0: no rule failed; 1: at least one did; 3: there was nothing to check."""
-        if self.size == 0 and not self.failed:
+        """0: no rule failed; 1: at least one did; 3: there was nothing to check, or not everything if `is_strict`."""
+        if self.failed:
+            return 1
+        if self.is_empty or (self.is_strict and not self.is_fully_checked):
             return 3
-        return 1 if self.failed else 0
+        return 0
 
     @property
     def sentence(self) -> str:
-        """The result in one sentence."""
-        if self.exit_code == 3:
-            return f"{self.file} is empty, so there is nothing to check."
-        counts = f"{plural(self.blocks, 'block')} in {plural(self.rounds, 'round')}"
-        if self.failed:
-            return f"{self.file} violates {', '.join(verdict.rule for verdict in self.failed)} ({counts})."
-        every, missing = len(self.verdicts), [verdict.rule for verdict in self.unchecked]
-        if not missing:
-            return f"{self.file} passes {plural(every, 'rule')} ({counts})."
-        rest = f"not checked: {', '.join(missing)}" if len(missing) <= MOST_NAMED else f"{len(missing)} were not checked"
-        return f"{self.file} passes {every - len(missing)} of {plural(every, 'rule')}; {rest} ({counts})."
+        """The result in one sentence that names the file."""
+        return describe(list(self.to_json()), self.file)
+
+    @property
+    def summary(self) -> Summary:
+        """The result without the name of the file."""
+        summary = summarize(list(self.to_json()))
+        assert summary is not None
+        return summary
 
     @property
     def page(self) -> tuple[Part, ...]:
         """A row for each rule, the first counterexample of each that fails, the sentence."""
-        if self.exit_code == 3:
+        if self.is_empty:
             return (self.sentence,)
         rules = Table(
             ("rule", "verdict", "detail"),
             tuple((verdict.rule, str(verdict.status), verdict.summary) for verdict in self.verdicts),
         )
         broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in self.failed)
-        return (rules, *self.counterexamples(), "", *broken, *self.notes, self.sentence)
+        strict = [STRICT] if self.exit_code == 3 else []
+        return (rules, *self.counterexamples(), "", *broken, *self.notes, *strict, self.sentence)
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[Part]:
         """The violations and the lines that show them, with an empty line before each rule.
@@ -152,6 +206,8 @@ class Report:
             more = f" (the first of {verdict.violations:,})" if verdict.violations > 1 else ""
             yield f"\n{verdict.rule}: {shown.what}{more}"
             yield shown.quote if votes else replace(shown, votes=()).quote
+            if shown.hint:
+                yield shown.hint
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """One object per rule, then one for the whole."""
@@ -159,7 +215,7 @@ class Report:
             yield verdict.to_json()
         yield {
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
-            **pick(self, "file", "size", "blocks", "rounds", "sessions"),
+            **pick(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes"),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],

@@ -148,3 +148,10 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
     run(tmp_path, "--run", str(kept))
     out = run(tmp_path, "--run", str(kept), "--history", str(other), code=1).stdout
     assert "violates no-loss" in out
+
+
+def test_strict_exits_with_3_unless_every_rule_is_fully_checked(tmp_path):
+    file = write_output(tmp_path, file_of(ROUNDS))
+    assert "--strict requires every rule to be fully checked" in run(tmp_path, file, "--strict", code=3).stdout
+    assert json.loads(run(tmp_path, file, "--strict", "--json", code=3).stdout.splitlines()[-1])["verdict"] == "INCONCLUSIVE"
+    run(tmp_path, write_output(tmp_path, file_of(ROUNDS)[:-60]), "--strict", code=1)

@@ -1,0 +1,80 @@
+"""Puts a verdict into words. Whatever shows a verdict quotes this module, so that nothing claims more than was checked.
+
+It works on the rows of `verify --json`, because recorded runs and the live page have only those. Rows that earlier
+versions stored lack some fields.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from votesync_cli.result import plural
+
+Row = Mapping[str, Any]
+
+MAX_NAMED_RULES = 3  # more rules without any evidence are only counted
+
+
+class Summary(NamedTuple):
+    """`verdict` is PASS, FAIL or INCONCLUSIVE, and `text` the last line of `verify` without the name of the file."""
+
+    verdict: str
+    text: str
+
+
+def summarize(rows: Sequence[Row]) -> Summary | None:
+    """Return the verdict in the rows of `verify --json`, or None if they have none."""
+    total = next((row for row in rows if "verdict" in row), None)
+    if total is None:
+        return None
+    text = describe(rows, "the file")
+    return Summary(str(total["verdict"]), text[0].upper() + text[1:])
+
+
+def describe(rows: Sequence[Row], file: str) -> str:
+    """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
+    total = next(row for row in rows if "verdict" in row)
+    rules = [row for row in rows if "rule" in row]
+    failed = [row for row in rules if row.get("status") == "FAIL"]
+    counts = f"{plural(total.get('blocks', 0), 'block')} in {plural(total.get('rounds', 0), 'round')}"
+    if failed:
+        return f"{_describe_failure(failed, file)} ({counts})."
+    extra = total.get("unchecked_bytes", 0)
+    if extra:
+        start = f"The first {total['size']:,} bytes of {file} pass {_describe_passed(rules)} ({counts})"
+        return f"{start}; the evidence does not cover the {plural(extra, 'byte')} after them."
+    if total.get("size") == 0:
+        return f"{file} is empty, so there is nothing to check."
+    return f"{file} passes {_describe_passed(rules)} ({counts})."
+
+
+def _describe_failure(failed: Sequence[Row], file: str) -> str:
+    names = ", ".join(row["rule"] for row in failed)
+    if all(row.get("damaged") for row in failed):
+        damaged = " and ".join(row["damaged"] for row in failed)
+        return f"Damage in {damaged} violates {names}; no fault was found in {file}"
+    return f"{file} violates {names}"
+
+
+def _describe_passed(rules: Sequence[Row]) -> str:
+    """Return how many rules pass, followed by those that were checked in part or not at all."""
+    unchecked = [row for row in rules if row.get("status") != "PASS"]
+    if not unchecked:
+        return plural(len(rules), "rule")
+    by_coverage = defaultdict[str, list[str]](list)
+    without_evidence = []
+    for row in unchecked:
+        match row.get("coverage"):
+            case {"checked": int(checked), "total": int(count), "unit": str(unit)} if checked:
+                by_coverage[f"{checked:,} of {plural(count, unit)}"].append(row["rule"])
+            case _:
+                without_evidence.append(row["rule"])
+    parts = [f"{len(rules) - len(unchecked)} of {plural(len(rules), 'rule')}"]
+    parts += [f"checked for only {coverage}: {', '.join(names)}" for coverage, names in by_coverage.items()]
+    if len(without_evidence) > MAX_NAMED_RULES:
+        parts.append(f"{len(without_evidence)} were not checked")
+    elif without_evidence:
+        parts.append(f"not checked: {', '.join(without_evidence)}")
+    return "; ".join(parts)
