@@ -15,8 +15,8 @@ def test_each_typed_line_is_answered_immediately(make_cluster):
             assert cluster.data().endswith(b"message: %d\n%s\n" % (number, b"#" * 56))
         sending.stdin.close()
         assert sending.wait(60) == 0
+    cluster.await_clients()
+    cluster.judge()
     refused = cluster.cli("send", "\x1b[31mred", code=1)
     assert "line 1: not acknowledged (bad_text)" in refused.stderr, "stdout may be redirected"
     assert "not acknowledged" not in refused.stdout
-    cluster.await_clients()
-    cluster.judge()
