@@ -33,6 +33,7 @@ from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import FileDiskError, SharedFileError
 from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round
 from node_runtime.protocol.round_codec import rendered
+from node_runtime.state_log import StateLog, watched_fields
 
 COMPARE_BYTES = 4 * 1024 * 1024
 SCRUB_BYTES = 256 * 1024
@@ -82,6 +83,7 @@ class Duties:
         self._outside = outside
         place = Workplace(core.state, journal, file, outside.later, partial(outside.broadcast, bulk=True), outside.trace)
         self.chores = Chores(place)
+        self._state_log = StateLog(outside.trace)
 
     def obey(self, out: Output) -> list[Input]:
         """Carry out an output in the order of its fields; returns the results, to be fed back at once.
@@ -114,6 +116,9 @@ class Duties:
             self._journal.compact(out.compact[0])
         for event in out.trace:
             self._outside.trace(event)
+        state, logged = self._core.state, self._state_log
+        if watched_fields(state) != logged.seen or out.contacts or state.log.decided >= logged.awaited:
+            logged.update(state)
         if out.chores:
             self.chores.work(out.chores)
         if out.foreign:

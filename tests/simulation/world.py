@@ -150,6 +150,8 @@ class World:
 
     def trace(self, node: NodeId, event: dict[str, Any]) -> None:
         """Everything that happens goes into the trace hash."""
+        if event["event"] == "state":  # it only repeats what the other events have caused
+            return
         kept = {name: value for name, value in event.items() if name != "persist_us"}
         line = f"{self.now} {node} {json.dumps(kept, sort_keys=True)}"
         self._hash.update(line.encode())

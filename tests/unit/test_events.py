@@ -17,6 +17,7 @@ SAMPLES = {
     str: "x",
     tuple[int, ...]: [1],
     tuple[TurnRow, ...]: [[1]],
+    tuple[tuple[int, int], ...]: [[1, 1]],
     tuple[TurnView, ...]: [[1, 1, 0, 9]],
     Mapping[int, int]: {"1": 1},
     Mapping[int, Gathered]: {"1": [1, 1]},

@@ -23,7 +23,7 @@ LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_writ
 LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn
 LEFT = 18  # columns of the time and the round
 LEAST_TEXT, WIDEST, NARROWEST = 40, 8, 2
-IMPLIED = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "peer_up"})
+IMPLIED = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "state", "peer_up"})
 TROUBLE = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 

@@ -93,7 +93,7 @@ class Happening(Event):
     def is_minor(self) -> bool:
         """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair."""
         match self:
-            case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted():
+            case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted() | State():
                 return True
         return False
 
@@ -276,6 +276,23 @@ class StepDown(Happening):
     """A leader steps down."""
 
     reason: str = ""
+
+
+class State(Happening):
+    """A node's role, log or members have changed. `terms` are (first round, term) for the newest terms of its log.
+
+    If it has just lost its leader, it last heard that leader `silent_us` ago, and its election timeout was `timeout_us`.
+    """
+
+    role: str
+    last: int
+    decided: int
+    terms: tuple[tuple[int, int], ...]
+    voters: tuple[int, ...]
+    learners: tuple[int, ...]
+    leader: int | None = None
+    silent_us: int | None = None
+    timeout_us: int | None = None
 
 
 class Members(Happening):

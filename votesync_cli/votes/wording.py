@@ -37,6 +37,7 @@ _PHRASES: dict[type[Event], str] = {
     events.Voted: "vote{s} for node {e.candidate}",
     events.Follow: "follow{s} node {e.leader}",
     events.StepDown: "steps down{because}",
+    events.State: "is now {e.role}, with rounds up to {e.last}",
     events.Restored: "recovered its journal up to round {e.last}",
     events.Refused: "rejected input on its {e.port} port{because}",
     events.Fault: "{e.detail}",

@@ -1,0 +1,88 @@
+"""Logs the `state` event: a node's role, leader, log and members, whenever they change in a way that no other event tells.
+
+`ballot` and `vote` say how a log grows within a term. With `state`, a reader of the vote log knows everything else, too: rounds
+without messages, rounds that were overwritten, terms that a node adopted silently, and changes of the members.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Callable
+from operator import attrgetter
+from typing import Any
+
+from node_runtime.core.log import Log
+from node_runtime.core.state import CoreState, Follower, Leader, Role
+from node_runtime.status import role_of
+
+MAX_TERMS = 8  # the newest terms of the log that an event lists
+
+# Compared after every step of the core. It is an `attrgetter` because that costs no Python call.
+watched_fields = attrgetter("term", "role.__class__", "role.leader", "recovering", "log.last.term", "log.base.index")
+
+
+class StateLog:
+    """Call `update` when `watched_fields` differ from `seen`, when members were met, and when round `awaited` is decided."""
+
+    def __init__(self, trace: Callable[[dict[str, Any]], None]) -> None:
+        self.seen: tuple[Any, ...] = ()
+        self.awaited = math.inf
+        self._trace = trace
+        self._logged: dict[str, Any] = {}
+        self._role: Role | None = None
+
+    def update(self, core: CoreState) -> None:
+        """Log the state of the core, unless it is the one that was logged last."""
+        event = _describe(core)
+        if event != self._logged:
+            self._trace(event | self._describe_timer(core))
+        self._logged = event
+        self._role = core.role
+        self.seen = watched_fields(core)
+        self.awaited = _next_unlogged_decision(core)
+
+    def _describe_timer(self, core: CoreState) -> dict[str, int | None]:
+        """Return how long ago a follower last heard the leader that it has just lost, and how long it would have waited."""
+        had_leader = self._logged.get("leader") is not None
+        if isinstance(self._role, Follower) and had_leader and core.role.leader is None:
+            return {"silent_us": core.now - self._role.heard, "timeout_us": core.election.patience + core.election.slack}
+        return {"silent_us": None, "timeout_us": None}
+
+
+def _describe(core: CoreState) -> dict[str, Any]:
+    return {
+        "event": "state",
+        "term": core.term,
+        "role": role_of(core),
+        "leader": core.role.leader,
+        "last": core.log.last.index,
+        "decided": core.log.decided,
+        "terms": _list_terms(core.log),
+        "voters": list(core.nodes),
+        "learners": [member.seat for member in core.members if not member.voter],
+    }
+
+
+def _next_unlogged_decision(core: CoreState) -> float:
+    """Return the leader's next undecided round without messages: no `decided` event will name it."""
+    if not isinstance(core.role, Leader):
+        return math.inf
+    undecided = [index for index in (core.role.noop, core.log.listed) if index > core.log.decided]
+    return min(undecided, default=math.inf)
+
+
+def _list_terms(log: Log) -> list[list[int]]:
+    """Return [first round, term] for the newest terms of the log, as far as it is in memory."""
+
+    def term_in_memory(index: int) -> int:
+        return log.round(index).term if log.is_in_memory(index) else -1
+
+    terms: list[list[int]] = []
+    last = log.last.index
+    while last > 0 and log.is_in_memory(last) and len(terms) < MAX_TERMS:
+        term = log.round(last).term
+        first = bisect_left(range(last + 1), term, key=term_in_memory)
+        terms.insert(0, [first, term])
+        last = first - 1
+    return terms

@@ -1,0 +1,126 @@
+"""What the page would show of a simulated cluster, computed from its vote logs alone, is what the nodes had."""
+
+import random
+
+import pytest
+
+from node_runtime.protocol.votelog import encode
+from node_runtime.status import role_of
+from tests.simulation.checkers import Checker, Violation
+from tests.simulation.plan import MILLI, Plan
+from tests.simulation.runner import run_plan
+from tests.simulation.world import World
+from votesync_cli.votes.cluster_state import ClusterFold, term_at
+from votesync_cli.votes.events import LogReader
+
+
+class PageShowsTheTruth(Checker):
+    """Compares at random moments. `old_logs` reads the logs as a release wrote them, without `state` events."""
+
+    def __init__(self, *, old_logs=False):
+        self.moments = 0
+        self.known_rounds = 0
+        self._old_logs = old_logs
+        self._fold = ClusterFold()
+        self._reader = LogReader()
+        self._random = None
+
+    def on_trace(self, world, node, event):
+        if self._random is None:
+            self._random = random.Random(world.plan.seed)
+            self._compare_later(world)
+        if event["event"] == "start":
+            event = event | {"nodes": len(node.state.nodes), "pid": 1, "joins": node.state.seat.is_new}
+        if event["event"] != "state" or not self._old_logs:
+            line = encode({"ts": world.now / 1e6, "mono": world.now, "node": node.id, **event})
+            self._fold.apply(self._reader.read(line))
+
+    def _compare_later(self, world):
+        def compare():
+            self._compare(world)
+            self._compare_later(world)
+
+        world.after(self._random.randint(1, 60) * MILLI, compare)
+
+    def _compare(self, world):
+        if any(node.core and node.frozen for node in world.nodes):
+            return  # stopped in the middle of a step, whose events are not logged yet
+        for node in world.nodes:
+            if node.core is None:
+                self._fold.set_process(node.id, "down")
+            elif node.paused:
+                self._fold.set_process(node.id, "paused")
+            else:
+                self._fold.set_process(node.id, "running")
+        shown = self._fold.state()
+        self.moments += 1
+        for node in world.nodes:
+            if node.core is not None:
+                self._compare_node(node, shown.nodes[node.id])
+        self._compare_cluster(world, shown)
+
+    def _compare_node(self, node, shown):
+        core = node.state
+        self._expect(shown.is_leader, role_of(core) == "leader", f"whether node {node.id} leads")
+        if self._old_logs:
+            self._expect(shown.last, None, f"the log of node {node.id}")
+            if shown.term is not None:
+                self._expect((shown.term, shown.role), (core.term, role_of(core)), f"node {node.id}")
+            return
+        truth = ("paused" if node.paused else "running", role_of(core), core.term, core.role.leader, core.log.last.index)
+        self._expect((shown.process, shown.role, shown.term, shown.leader, shown.last), truth, f"node {node.id}")
+        learners = tuple(member.seat for member in core.members if not member.voter)
+        self._expect((shown.voters, shown.learners), (core.nodes, learners), f"the members at node {node.id}")
+        for index in range(max(1, shown.last - 12), shown.last + 1):
+            term = term_at(shown.terms, index)
+            if core.log.is_in_memory(index) and (term is not None or index == shown.last):
+                self._expect(term, core.log.round(index).term, f"round {index} of node {node.id}")
+                self.known_rounds += 1
+
+    def _compare_cluster(self, world, shown):
+        decided = world.truth.rounds
+        self._expect(min(shown.decided, len(decided)), shown.decided, "the last decided round")
+        for round_ in decided[max(0, shown.decided - 12) : shown.decided]:
+            self._expect(
+                term_at(shown.decided_terms, round_.index) or round_.term, round_.term, f"decided round {round_.index}"
+            )
+        leaders = [node.state for node in world.nodes if node.core and node.state.leads]
+        newest_term = max(node.term or 0 for node in shown.nodes.values())
+        for leader in leaders:
+            if leader.term == newest_term and not self._old_logs:
+                self._expect((shown.voters, shown.decided), (leader.nodes, leader.log.decided), "the voters and the decision")
+                running = [number for number in leader.nodes if world.nodes[number].core and not world.nodes[number].paused]
+                self._expect(shown.has_majority, 2 * len(running) > len(leader.nodes), "whether a majority runs")
+
+    def _expect(self, shown, truth, what):
+        if shown != truth:
+            raise Violation(self, f"{what}: the page shows {shown}, but it is {truth}")
+
+
+def run_seeds(seeds, *, copies=False, old_logs=False):
+    checkers = []
+    for seed in seeds:
+        checkers.append(PageShowsTheTruth(old_logs=old_logs))
+        result = run_plan(Plan.draw(seed, copies=copies), lambda plan: World(plan, checkers[-1:]))
+        assert not result.broken, f"seed {seed}: {result.text}"
+    return checkers
+
+
+@pytest.mark.parametrize(
+    ("seeds", "copies"),
+    [
+        pytest.param([3, 5, 10, 19], False, id="faults and changes of members"),
+        pytest.param([15, 54], True, id="checkpoints and lost disks"),
+        pytest.param(range(100, 140), False, id="many", marks=pytest.mark.long),
+        pytest.param(range(100, 130), True, id="many with copies", marks=pytest.mark.long),
+    ],
+)
+def test_the_page_shows_what_the_nodes_had(seeds, copies):
+    checkers = run_seeds(seeds, copies=copies)
+    assert sum(checker.moments for checker in checkers) > 200 * len(seeds)
+    assert sum(checker.known_rounds for checker in checkers) > 200 * len(seeds)
+
+
+@pytest.mark.parametrize("seeds", [[3, 10], pytest.param(range(200, 215), marks=pytest.mark.long)], ids=["few", "many"])
+def test_of_the_logs_of_a_release_it_shows_the_truth_or_unknown(seeds):
+    assert sum(checker.moments for checker in run_seeds(seeds, old_logs=True)) > 100 * len(seeds)
