@@ -210,6 +210,7 @@ class Node:
             **dict(zip(("healthy", "why"), self.health(), strict=True)),
             "sent": sum(link.sent for link in links.values()),
             "cluster": self._config.cluster,
+            "generation": self._config.generation,
             "version": 1,
             "pid": os.getpid(),
             "uptime_s": round(uptime, 3),

@@ -10,7 +10,7 @@ import struct
 import zlib
 from typing import NamedTuple
 
-from node_runtime.disk.storage import Storage, check_in_place, create_durably, disk_errors, write_all
+from node_runtime.disk.storage import Storage, check_in_place, create_durably, disk_errors, opened, write_all
 from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import MAX_NODES, HardState
 
@@ -158,6 +158,17 @@ class StateFile:
         self._storage.close(self._handle)
 
 
+def read_slot(storage: Storage, data_dir: str, tag: bytes, node: int) -> _Slot | None:
+    """Read the state file without changing it. Returns None if both slots are damaged.
+
+    Raises: JournalError if it belongs to another cluster or node; OSError.
+    """
+    path = f"{data_dir}/{STATE_NAME}"
+    with opened(storage, path) as handle:
+        slots = [_decode(storage.pread(handle, SLOT_BYTES, offset), path, tag, node) for offset in (0, SLOT_BYTES)]
+    return max(filter(None, slots), key=lambda slot: slot.sequence, default=None)
+
+
 def _encode(slot: _Slot, tag: bytes, node: int) -> bytes:
     vote = -1 if slot.state.voted_for is None else slot.state.voted_for
     members = sum([1 << member for member in slot.members or ()])
@@ -216,6 +227,7 @@ def check_owner(path: str, stored: tuple[bytes, int], own: tuple[bytes, int]) ->
     if stored[0] != own[0]:
         raise JournalError(
             f"{path} belongs to another cluster. Give this node its own DATA_DIR, or set CLUSTER back to the old name."
+            f" If the journal is from before `votesync recover`, run `votesync replace {own[1]}`."
         )
     if stored[1] != own[1]:
         raise JournalError(f"{path} belongs to node {stored[1]}, but this is node {own[1]}. Give each node its own DATA_DIR.")

@@ -102,11 +102,13 @@ class NodeConfig:
     has_copy: bool = False  # `shared_dir` is this node's own, with a copy of the file
     marks_dir: str | None = None  # where the nodes leave the marks of their journals; None: in `shared_dir`
     keep: str = "all"  # or "recent": journal segments behind a checkpoint may be deleted
+    generation: int = 0  # how often the cluster was recovered after the loss of its majority
 
     @property
     def cluster_tag(self) -> bytes:
-        """Eight bytes that stand in each frame and each journal: another cluster's are refused (rules 27, 51)."""
-        return hashlib.blake2b(self.cluster.encode(), digest_size=8).digest()
+        """Eight bytes that stand in each frame and each journal: another cluster's are refused (rules 27, 51, 111)."""
+        name = f"{self.cluster}/{self.generation}" if self.generation else self.cluster
+        return hashlib.blake2b(name.encode(), digest_size=8).digest()
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> NodeConfig:
@@ -139,6 +141,7 @@ class NodeConfig:
             token_file=env.get("CLIENT_TOKEN_FILE") or None,
             has_copy=has_copy,
             keep=keep,
+            generation=_integer(env, "GENERATION", 0, 0, 2**31),
             marks_dir=_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
         )
 
@@ -159,6 +162,8 @@ class NodeConfig:
             env["FILE"] = "copies"
         if self.keep != "all":
             env["KEEP"] = self.keep
+        if self.generation:
+            env["GENERATION"] = str(self.generation)
         if self.marks_dir is not None:
             env["MARKS_DIR"] = self.marks_dir
         if self.faults_allowed:

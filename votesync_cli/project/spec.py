@@ -91,6 +91,7 @@ class ClusterSpec(Tunables):
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
     node_dir: str = "."
     first: int | None = None  # how many nodes the cluster started with, if that was another number
+    generation: int = 0  # how often `votesync recover` has rebuilt the cluster
     image: str = "votesync-node:latest"
     uid: int = 1000
     gid: int = 1000
@@ -183,6 +184,7 @@ class ClusterSpec(Tunables):
             faults_allowed=self.takes_faults,
             tunables=self,
             keep=self.keep,
+            generation=self.generation,
             tls=TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem") if self.is_secured else None,
             token_file=f"{TLS_DIR}/token" if self.is_secured else None,
             has_copy=self.copies,
