@@ -37,6 +37,9 @@ class Kept(list):
     def sampled(self, sampler: Sampler) -> None:
         raise AssertionError("a few rounds are not sampled")
 
+    def finish(self) -> None:
+        pass
+
     def rounds(self) -> list[int]:
         return [item.round for item in self if isinstance(item, RoundView)]
 

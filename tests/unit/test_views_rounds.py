@@ -86,7 +86,7 @@ def test_rows_are_as_wide_as_their_header(nodes, width):
 
 def test_a_sampled_table_says_so():
     assert RoundTable(range(5)).sampled(3120.4, 50) == "── 3,120 rounds/s, showing 1 of 50"
-    assert Sentences().sampled(40, 1) == "40 rounds a second, telling all again"
+    assert Sentences().sampled(40, 1) == "40 rounds a second, showing all again"
 
 
 def test_a_round_without_a_logged_proposal_is_marked():

@@ -8,8 +8,10 @@ import re
 import sys
 import time
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -19,9 +21,9 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.engines.clients import how_to_go_on, why_quiet
 from votesync_cli.engines.context import last_lines, open_engine
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.node_status import ask_node, ask_nodes
 from votesync_cli.engines.polling import ticks
-from votesync_cli.errors import Inconclusive, UsageError
+from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.flags import RunOption, point_in_time
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
@@ -29,11 +31,13 @@ from votesync_cli.runs.case import Case
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import find_subject
 from votesync_cli.runs.logs import LogFiles
-from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs, read_all
+from votesync_cli.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
+from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, follow_logs, read_all
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
+from votesync_cli.votes.voters import VoterHistory
 from votesync_cli.votes.wording import fold, sentence
 
 FOLLOWED = 20  # earlier rounds that are shown first
@@ -60,6 +64,21 @@ EventOption = Annotated[
 SinceOption = Annotated[
     str | None, typer.Option("--since", metavar="TIME", help="Only events since then: 90s, 10m, 2h, or 2026-01-31T12:00:00.")
 ]
+DenseOption = Annotated[
+    bool | None,
+    typer.Option("--dense/--no-dense", help="One line a round, without its messages; default: with many nodes or rounds."),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Display:
+    """What to print of the votes, and how. `keep` is the number of earlier rounds (None: all), `dense` None to choose."""
+
+    common: Common
+    selection: Selection
+    keep: int | None
+    follow: bool
+    dense: bool | None
 
 
 def tail(
@@ -70,53 +89,91 @@ def tail(
     event: EventOption = None,
     since: SinceOption = None,
     run: RunOption = None,
+    dense: DenseOption = None,
 ) -> int:
-    """Show votes as they happen: each round with its votes and writers, and elections and faults in between.
+    """Show votes as they happen: each round with its votes, messages and writers, and elections and faults in between.
 
-    Above 200 rounds per second, the table shows a sample and says so; --json always prints all of them. Ctrl-C stops the
-    view, not the cluster.
+    With many nodes or many rounds, each round gets one dense line instead. Above 200 rounds per second, only a sample is
+    shown; --json always prints all of them. Ctrl-C stops the view, not the cluster.
 
     Examples:
       votesync tail                     the last 20 rounds, then new ones
       votesync tail --no-follow -n 5    the last five rounds
+      votesync tail --dense             one line a round, with timings
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    project, events = find_subject(common, run), _events(event or ())
-    if isinstance(project, Path):
-        return _replay(common, Case.recorded(project), node or (), events, since, _last(last, follow=False))
-    assert isinstance(project, ComposeProject)
+    subject = find_subject(common, run)
+    events = _events(event or ())
+    if isinstance(subject, Path):
+        case = Case.recorded(subject)
+        selection = _select_in_run(case, node or (), events, since)
+        return _show_recorded_run(case, Display(common, selection, _last(last, follow=False), False, dense))
+    assert isinstance(subject, ComposeProject)
     keep = _last(last, follow=follow)
-    with open_engine(common, project) as engine:
-        about = frozenset(project.find_node(name).id for name in node or ())
-        selection = Selection(about, events, point_in_time(since, time.time()) if since else None)
-        return _live(common, engine, project, selection, keep, follow=follow)
+    with open_engine(common, subject) as engine:
+        node_ids = frozenset(subject.find_node(name).id for name in node or ())
+        selection = Selection(node_ids, events, point_in_time(since, time.time()) if since else None)
+        return _show_cluster(engine, subject, Display(common, selection, keep, follow, dense))
 
 
-def _live(
-    common: Common, engine: Engine, project: ComposeProject, selection: Selection, keep: int | None, *, follow: bool
-) -> int:
-    """The last `keep` rounds of the cluster, then new ones if `follow`."""
+def _show_cluster(engine: Engine, project: ComposeProject, display: Display) -> int:
+    """Print the last rounds of a cluster, and then new ones if it is followed."""
     nodes = ask_nodes(engine, project, 1.0)
-    names, ids = [node.service for node in nodes], [node.node for node in nodes]
-    if project.links is not None and not any(decode(line) for name in names for line in last_lines(engine, project, name)):
-        return _plain(common, engine.logs(project, project.vote_loggers, follow=follow, since=selection.since))
-    show = _show(common, ids, selection, keep)
-    since = selection.since or 0.0
-    if keep is not None and not selection.nodes and (not selection.events or ROUND in selection.events):
-        since = max(since, start_of_last_rounds(engine, project, _reach(keep)))
-    lines = engine.logs(project, project.vote_loggers, follow=follow, since=since or None)
-    if not follow:
+    if project.links is not None and not _have_vote_logs(engine, project, nodes):
+        lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
+        return _plain(display.common, lines)
+    show = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
+    if not display.common.json:
+        _add_current_voters(show.voters, engine, project, nodes)
+    lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=_find_start(engine, project, display))
+    if not display.follow:
         return read_all(lines, show, lambda last: _written_by_now(engine, project, last))
     for node in nodes:
         if node.state != "running":
             show.stream.hush(node.node)
-    sampler = Sampler(floor=0 if keep is None else max(0, _written(nodes) - _reach(keep)))
-    if common.json:
+    first_round = 0 if display.keep is None else _written(nodes) - _reach(display.keep)
+    sampler = Sampler(floor=max(0, first_round))
+    if display.common.json:
         return follow_logs(lines, show, sampler, sample=False)
     if why := why_quiet(engine, project):
         say(f"{why} These were the last rounds:")
-    return follow_logs(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+    try:
+        return follow_logs(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+    finally:
+        show.output.finish()  # also after Ctrl-C
+
+
+def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
+    """Return whether any node has printed a vote-log event. Nodes that are not votesync's own need not."""
+    return any(decode(line) for node in nodes for line in last_lines(engine, project, node.service))
+
+
+def _find_start(engine: Engine, project: ComposeProject, display: Display) -> float | None:
+    """Return the Unix time from which the logs have to be read, or None for all of them."""
+    selection = display.selection
+    start = selection.since or 0.0
+    if display.keep is not None and not selection.nodes and _wants_rounds(selection):
+        start = max(start, start_of_last_rounds(engine, project, _reach(display.keep)))
+    return start or None
+
+
+def _wants_rounds(selection: Selection) -> bool:
+    return not selection.events or ROUND in selection.events
+
+
+def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
+    """Ask the node with the longest log who votes, since the part of the logs that is read may not say."""
+    if project.links is not None:  # the members of such a cluster never change
+        voters.add(0, (node.id for node in project.nodes))
+        return
+    furthest = max(nodes, key=lambda node: int(node.get("decided") or -1))
+    try:
+        answer: dict[str, Any] = ask_node(engine, project, furthest.service, {"op": "members"}, 1.0)
+    except VotesyncError:  # no node runs: the table then counts votes without naming a total
+        return
+    if "members" in answer:
+        voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
 def _plain(common: Common, lines: Iterable[LogLine]) -> int:
@@ -152,10 +209,8 @@ def _reach(keep: int) -> int:
     return 2 * keep + 64
 
 
-def _replay(
-    common: Common, case: Case, names: Sequence[str], events: frozenset[str], since: str | None, keep: int | None
-) -> int:
-    """The votes of a recorded run; `since` counts back from its end.
+def _select_in_run(case: Case, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
+    """Return the selection for a recorded run; `since` counts back from its end.
 
     Raises: Inconclusive where there is no vote log, UsageError.
     """
@@ -164,10 +219,14 @@ def _replay(
     if not nodes:
         raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
     end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
-    selection = Selection(
-        frozenset(_node_of(name, nodes) for name in names), events, point_in_time(since, end) if since else None
-    )
-    return read_all(case.logs.by_time(selection.since), _show(common, nodes, selection, keep))
+    node_ids = frozenset(_node_of(name, nodes) for name in names)
+    return Selection(node_ids, events, point_in_time(since, end) if since else None)
+
+
+def _show_recorded_run(case: Case, display: Display) -> int:
+    assert isinstance(case.logs, LogFiles)
+    show = _build_pipeline(display, case.logs.node_ids(), partial(read_from_files, [case.file]))
+    return read_all(case.logs.by_time(display.selection.since), show)
 
 
 def _node_of(text: str, nodes: Sequence[int]) -> int:
@@ -182,15 +241,27 @@ def _node_of(text: str, nodes: Sequence[int]) -> int:
     return node
 
 
-def _show(common: Common, nodes: Sequence[int], selection: Selection, keep: int | None) -> Show:
-    """It starts with the last `keep` rounds; where only other events are asked for, with the last of those."""
-    past = LastRounds(keep, RoundView if not selection.events or ROUND in selection.events else Happening)
-    if common.json:
-        return Show(VoteStream(nodes), selection, JsonOutput(), past)
-    from votesync_cli.views import tail, terminal
+def _build_pipeline(display: Display, nodes: Sequence[int], read_file: ByteReader) -> Show:
+    """Return what turns log lines into output. Where no rounds are selected, `keep` counts the other events."""
+    past = LastRounds(display.keep, RoundView if _wants_rounds(display.selection) else Happening)
+    voters = VoterHistory()
+    output = JsonOutput() if display.common.json else _build_output(display, nodes, voters, read_file)
+    return Show(VoteStream(nodes), display.selection, output, past, voters)
 
-    paper = terminal.console(sys.stdout, color=common.color, plain=common.plain)
-    return Show(VoteStream(nodes), selection, tail.TailTable(paper, nodes, selection.events, plain=common.plain), past)
+
+def _build_output(display: Display, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> Output:
+    from votesync_cli.views import round_table, tail, terminal  # --json does without rich
+
+    common = display.common
+    console = terminal.console(sys.stdout, color=common.color, plain=common.plain)
+    has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES
+    if common.plain or display.dense or (display.dense is None and has_many_nodes):
+        return tail.TailTable(console, nodes, display.selection.events, plain=common.plain)
+    table = round_table.MessageTable(console, voters, partial(read_messages, read_file))
+    output = tail.TailTable(console, nodes, display.selection.events, table=table)
+    if display.dense is False:
+        return output
+    return tail.DenseWhenFast(output) if display.follow else tail.DenseWhenLong(output)
 
 
 def _events(names: Iterable[str]) -> frozenset[str]:

@@ -14,7 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
@@ -23,15 +23,26 @@ from votesync_cli.runs.following import NICE, LogThread
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
-
-if TYPE_CHECKING:  # --json does without rich
-    from votesync_cli.views.tail import TailTable
+from votesync_cli.votes.voters import VoterHistory
 
 REDRAW = 0.1  # seconds between two looks at what has come
 SETTLED = 0.5  # seconds without a line after which the past is over
 QUIET = 1.5  # seconds without a line after which there may be a reason for it
 MOST_BETWEEN = 1000  # happenings of the past that are kept
 SAY_AGAIN = 10.0  # seconds after which a sampled table says again that it is one
+
+
+class Output(Protocol):
+    """Where `tail` prints to."""
+
+    def items(self, items: Sequence[Item]) -> None:
+        """Print rounds and events."""
+
+    def sampled(self, sampler: Sampler) -> None:
+        """Print that not every round is shown."""
+
+    def finish(self) -> None:
+        """Complete what was printed so far. More items may follow."""
 
 
 class JsonOutput:
@@ -44,6 +55,9 @@ class JsonOutput:
 
     def sampled(self, sampler: Sampler) -> None:
         """Nothing is ever left out here."""
+
+    def finish(self) -> None:
+        """Every line is complete."""
 
 
 class LastRounds:
@@ -91,15 +105,21 @@ class Show:
 
     stream: VoteStream
     selection: Selection
-    output: TailTable | JsonOutput
+    output: Output
     past: LastRounds
+    voters: VoterHistory = field(default_factory=VoterHistory)
     began: float = field(default_factory=time.time)
     is_empty: bool = True
     rounds: int = 0
 
     def print(self, items: Iterable[Item]) -> None:
         """Print what is wanted of these."""
-        self._put(self.past.take((item for item in items if self.selection.has(item)), self.began))
+        wanted = []
+        for item in items:
+            self.voters.observe(item)
+            if self.selection.has(item):
+                wanted.append(item)
+        self._put(self.past.take(wanted, self.began))
 
     def end_past(self) -> None:
         """Print what was kept of the past, if that is not done."""
@@ -130,6 +150,7 @@ def read_all(lines: Iterator[LogLine], show: Show, written: Callable[[int], int]
     done = written(last) if last and written is not None else 0
     show.print(item for item in rest if not 0 < _open_round(item) <= done)
     show.end_past()
+    show.output.finish()
     if show.is_empty:
         say("No matching rounds or events.")
     return 0
@@ -169,6 +190,7 @@ def follow_logs(
             asked = now
             if why := why_quiet():
                 explained_at = show.rounds
+                show.output.finish()
                 say(why)
         if reader_is_gone(sys.stdout):
             raise BrokenPipeError

@@ -1,4 +1,4 @@
-"""Renders rounds and events: as rows of a table that fits the terminal, or as sentences for `--plain`.
+"""Renders rounds and events: as the dense lines of `tail --dense`, or as sentences for `--plain`.
 
 A table that is printed row by row needs its column widths in advance. They follow from the number of nodes and the
 width of the terminal: `LAYOUTS` ranges from full detail to what fits on 60 columns.
@@ -19,6 +19,7 @@ from votesync_cli.votes.text import clock, count, duration, nodes_text, spelled_
 from votesync_cli.votes.wording import fold, mood, sentence
 
 MARKS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
+VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 SILENT = VoteView("silent")
 LEGEND = "✓ yes  ~ late  ✗ no  · silent  2(0) turn of 2 written by 0"
 SINCE = "  2+9ms two messages, 9ms after the round's first"
@@ -217,12 +218,12 @@ class Sentences:
 
     def sampled(self, rate: float, every: int) -> str:
         """The note that not every round is shown."""
-        return f"{round(rate):,} rounds a second, telling {f'1 of {every}' if every > 1 else 'all again'}"
+        return f"{round(rate):,} rounds a second, showing {f'1 of {every}' if every > 1 else 'all again'}"
 
 
 def _proposed(view: RoundView) -> list[str]:
     who = f"node {view.leader} proposed" if view.leader is not None else "proposed"
-    gathered = ", ".join(f"{got.many} of node {node}" for node, got in sorted(view.messages.items()))
+    gathered = ", ".join(f"{got.many} from node {node}" for node, got in sorted(view.messages.items()))
     phrases = [
         f"{who} {'? messages' if view.count is None else plural(view.count, 'message')}"
         + (f" ({gathered})" if gathered else "")
@@ -230,9 +231,9 @@ def _proposed(view: RoundView) -> list[str]:
     for kind in KINDS:
         nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
         if kind == "no":
-            phrases += [f"no of node {node}, {view.votes[node].reason}" for node in nodes]
+            phrases += [f"node {node} voted no ({view.votes[node].reason})" for node in nodes]
         elif nodes:
-            phrases.append(f"{kind} of {nodes_text(nodes)}")
+            phrases.append(f"{nodes_text(nodes)} {VOTE_PHRASES[kind]}")
     return phrases + ([f"majority after {duration(view.quorum_us)}"] if view.quorum_us is not None else [])
 
 

@@ -1,90 +1,188 @@
-"""The output of `tail`: a growing table that repeats its header once per screen, or sentences."""
+"""Prints what `tail` shows: the table with the messages, one dense line for each round, or sentences."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
 from datetime import tzinfo
+from itertools import groupby
 from typing import Any
 
 from rich.console import Console
 
 from votesync_cli.views.page import folded
+from votesync_cli.views.round_table import MIN_WIDTH, TITLE, MessageTable
 from votesync_cli.views.rounds import RoundTable, Sentences, Styled
 from votesync_cli.views.terminal import PIPED, WHOLE, painted, print_lines
 from votesync_cli.votes.events import Happening
-from votesync_cli.votes.rounds import Item
+from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.wording import likeness
 
+MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
+MAX_TABLE_ROUNDS = 200  # of logs that are read to their end
+RATE_WINDOW = 5.0  # seconds over which the rounds of a followed log are counted
+DENSE_ABOVE = 20  # rounds per second above which the table scrolls too fast to read
+TABLE_BELOW = 5  # rounds per second below which it comes back
+
 
 class TailTable:
-    """Prints rounds and happenings as they come; happenings that are hardly news only where `asked` names them.
+    """Prints rounds and events as they come. Routine events are printed only if `asked` names them.
 
-    The rows are laid out here and not by `rich.table`, which takes more than a millisecond for each: a kept run has thousands,
-    and a live table may not take the processor's time from the nodes.
+    With a `table`, rounds are its rows while `is_dense` is false. Dense lines are not laid out by `rich.table`, which takes
+    more than a millisecond for each: a recorded run has thousands, and a live view must not take processor time from the nodes.
     """
 
     def __init__(
-        self, paper: Console, nodes: Sequence[int], asked: frozenset[str], zone: tzinfo | None = None, *, plain: bool = False
+        self,
+        console: Console,
+        nodes: Sequence[int],
+        asked: frozenset[str],
+        zone: tzinfo | None = None,
+        *,
+        plain: bool = False,
+        table: MessageTable | None = None,
     ) -> None:
-        self._paper = paper
+        self.is_dense = table is None
+        self._console = console
         self._nodes = nodes
         self._asked = asked
         self._zone = zone
-        self._rows: RoundTable | Sentences | None = Sentences(zone) if plain else None
+        self._table = table
+        self._renderer: RoundTable | Sentences = Sentences(zone) if plain else RoundTable(nodes, self._width, zone)
         self._announced: set[tuple[Any, ...]] = set()
-        self._printed = 0
+        self._has_title = False
+        self._has_legend = plain
+        self._lines_since_header: int | None = None  # None: the next dense line needs a header
 
     def items(self, items: Iterable[Item]) -> None:
         """Print rounds and the events between them.
 
         Raises: BrokenPipeError.
         """
-        rows, lines, between = self._fitting(), list[Styled](), list[Happening]()
-        for item in filter(self._is_news, items):
-            if isinstance(item, Happening):
-                between.append(item)
-            else:
-                lines += [*rows.happenings(between), *rows.row(item)]
-                between = []
-        self._print([*lines, *rows.happenings(between)])
+        if isinstance(self._renderer, RoundTable) and self._renderer.width != self._width:
+            self._renderer = RoundTable(self._nodes, self._width, self._zone)
+            self._lines_since_header = None
+        lines = []
+        for _, group in groupby(filter(self._is_wanted, items), key=lambda item: isinstance(item, Happening)):
+            members = list(group)
+            if events := [item for item in members if isinstance(item, Happening)]:
+                lines += self._render_between_rounds(self._renderer.happenings(events))
+            for view in (item for item in members if isinstance(item, RoundView)):
+                lines += self._render_round(view)
+        print_lines(self._console, lines)
 
     def sampled(self, sampler: Sampler) -> None:
         """Print that not every round is shown, and how many there are."""
-        self._print([(self._fitting().sampled(sampler.rate, sampler.every), "late")])
+        self.print_note(self._renderer.sampled(sampler.rate, sampler.every))
 
-    def _is_news(self, item: Item) -> bool:
-        """Whether to print it: repetitions before the next round are left out."""
+    def print_note(self, text: str) -> None:
+        """Print a line about the output itself."""
+        print_lines(self._console, self._render_between_rounds([(text, "late")]))
+
+    def finish(self) -> None:
+        """Close the table, so that other output can follow."""
+        line_start = "\r" if self._console.is_terminal else ""  # overwrites the "^C" that the terminal has echoed
+        print_lines(self._console, [line_start + line for line in self._close_table()])
+
+    @property
+    def _width(self) -> int:
+        return PIPED if self._console.width == WHOLE else self._console.width
+
+    def _is_wanted(self, item: Item) -> bool:
+        """Return whether to print an item: an event is not repeated before the next round."""
         if not isinstance(item, Happening):
             self._announced.clear()
             return True
         if item.kind not in self._asked and item.is_minor:
             return False
         key = (*likeness(item), item.node)
-        again = key in self._announced
+        is_repeated = key in self._announced
         self._announced.add(key)
-        return not again
+        return not is_repeated
 
-    def _fitting(self) -> RoundTable | Sentences:
-        """The renderer for the terminal's current width. A table begins with its legend; a new width needs a new header."""
-        width = PIPED if self._paper.width == WHOLE else self._paper.width
-        if isinstance(self._rows, Sentences) or (self._rows is not None and self._rows.width == width):
-            return self._rows
-        table = RoundTable(self._nodes, width, self._zone)
-        print_lines(self._paper, [*([table.legend()] if self._rows is None else []), *self._header(table)])
-        self._rows, self._printed = table, 0
-        return table
+    def _close_table(self) -> list[str]:
+        return [] if self._table is None else self._table.close()
 
-    def _header(self, rows: RoundTable | Sentences) -> list[str]:
-        return [painted(self._paper, line, "bold") for line in rows.header()]
+    def _render_between_rounds(self, lines: Sequence[Styled]) -> list[str]:
+        return [*self._close_table(), *self._paint(lines)]
 
-    def _print(self, lines: Sequence[Styled]) -> None:
-        """Print lines, repeating the header once per screen."""
-        rows, out = self._fitting(), []
-        for line, style in lines:
-            if self._paper.is_terminal and self._printed >= max(10, self._paper.height - 4):
-                out += self._header(rows)
-                self._printed = 0
-            out += [painted(self._paper, part, style) for part in folded(line, self._paper.width)]
-            self._printed += 1
-        print_lines(self._paper, out)
+    def _render_round(self, view: RoundView) -> list[str]:
+        if self._table is None or self.is_dense or self._width < MIN_WIDTH:
+            return [*self._close_table(), *self._render_dense_header(), *self._paint(self._renderer.row(view))]
+        title = [] if self._has_title else [TITLE]
+        self._has_title = True
+        self._lines_since_header = None
+        return [*title, *self._table.add_round(view, self._width)]
+
+    def _render_dense_header(self) -> list[str]:
+        """Return the legend before the first dense line, and the header once per screen."""
+        lines = []
+        if not self._has_legend and isinstance(self._renderer, RoundTable):
+            lines.append(self._renderer.legend())
+            self._has_legend = True
+        screen = max(10, self._console.height - 4)
+        if self._lines_since_header is None or (self._console.is_terminal and self._lines_since_header >= screen):
+            lines += [painted(self._console, line, "bold") for line in self._renderer.header()]
+            self._lines_since_header = 0
+        return lines
+
+    def _paint(self, lines: Sequence[Styled]) -> list[str]:
+        if self._lines_since_header is not None:
+            self._lines_since_header += len(lines)
+        return [painted(self._console, part, style) for line, style in lines for part in folded(line, self._console.width)]
+
+
+class DenseWhenFast:
+    """Switches a followed log to dense lines while rounds come too fast to read, and back afterwards."""
+
+    def __init__(self, output: TailTable, clock: Callable[[], float] = time.monotonic) -> None:
+        self._output = output
+        self._clock = clock
+        self._printed_at: deque[float] = deque(maxlen=int(DENSE_ABOVE * RATE_WINDOW) + 1)
+        self.sampled = output.sampled
+        self.finish = output.finish
+
+    def items(self, items: Sequence[Item]) -> None:
+        """Print items in the form that suits the rate of the last seconds."""
+        now = self._clock()
+        self._printed_at.extend(now for item in items if isinstance(item, RoundView))
+        rate = sum(now - printed_at < RATE_WINDOW for printed_at in self._printed_at) / RATE_WINDOW
+        if rate > DENSE_ABOVE and not self._output.is_dense:
+            self._output.print_note(f"── More than {DENSE_ABOVE} rounds a second: one line each (--no-dense keeps the table)")
+            self._output.is_dense = True
+        elif rate < TABLE_BELOW:
+            self._output.is_dense = False
+        self._output.items(items)
+
+
+class DenseWhenLong:
+    """Holds back the first rounds of a log that is read to its end, and prints dense lines if there are many."""
+
+    def __init__(self, output: TailTable) -> None:
+        self._output = output
+        self._held: list[Item] = []
+        self._round_count = 0
+        self.sampled = output.sampled
+
+    def items(self, items: Sequence[Item]) -> None:
+        """Print items, or hold them back until it is clear which form they get."""
+        self._held += items
+        self._round_count += sum(isinstance(item, RoundView) for item in items)
+        if self._round_count <= MAX_TABLE_ROUNDS:
+            return
+        if not self._output.is_dense:
+            self._output.print_note(f"── More than {MAX_TABLE_ROUNDS} rounds: one line each (-n 20 shows the last as a table)")
+            self._output.is_dense = True
+        self._print_held()
+
+    def finish(self) -> None:
+        """Print what was held back, and close the table."""
+        self._print_held()
+        self._output.finish()
+
+    def _print_held(self) -> None:
+        held = self._held
+        self._held = []
+        self._output.items(held)

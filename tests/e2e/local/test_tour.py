@@ -29,7 +29,7 @@ def test_every_lesson_has_its_parts():
     [
         ("   0  leader      12       0        8     1726    0      0", SHOWN),
         ("22:13:20.006  2 nodes after 1.25ms", "CLOCK N nodes after TIME"),
-        ("     7     1     0  1   ·   ·   ·   ·    03:14:13.566  ✓·✓✓~  2.93ms  0→3(1)    149", None),
+        ("│ 7    │ 4 of 5: majority │ node 0 │ 03:14:13.566123 │ 3 │", "│ N │ N of N: majority │ node N │ CLOCK │ N │"),
         ("node 0 leads term 1 with the votes of 0, 1 and 4 after 7.95 milliseconds", None),
     ],
 )

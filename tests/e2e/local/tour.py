@@ -30,19 +30,17 @@ _DROPPED = re.compile(r"(Waiting for |Some ports are in use|note: )")
 
 # What may differ, in this order. Everything else is compared as it is.
 FORMS = (
+    (re.compile(r"^│ (term |leader | ).*"), ""),  # the further lines of a round in `tail`: who voted, how many messages
     (re.compile(r"send-[0-9a-f]{12}"), "SESSION"),
     (re.compile(r"\d\d:\d\d:\d\d(\.\d+)?"), "CLOCK"),
     (re.compile(r"(?<![\w.])[+-]?\d[\d,.]*? ?(µs|ms|s)\b"), "TIME"),
-    (re.compile(r"(?<!\S)[✓~✗·]{3,}(?!\S)"), "VOTES"),  # who was in time
     (re.compile(r"█+"), ""),  # how long something took, as a bar
     (re.compile(r"\d+(,\d{3})*(\.\d+)?"), "N"),
-    (re.compile(r"\bN(\(N\))?(→N(\(N\))?)+"), "N"),  # how many writers
     (re.compile(r"\bN(, N)*( and| then) N\b|\bN(, ?N)+\b"), "N"),  # how many nodes
     (re.compile(r"\b(leader|follower)(?= +N +N )"), "ROLE"),  # who happens to lead, in `status`
-    (re.compile(r"(?:(?<= )(?:N|·)(?: +|$)){3,}"), "NUMBERS "),  # a row of numbers; which nodes had messages in a round
+    (re.compile(r"(?:(?<= )N(?: +|$)){3,}"), "NUMBERS "),  # a row of numbers
     (re.compile(r'"round":(N|null),"offset":(N|null)(,"duplicate":true)?'), "PLACE"),  # a node forgets where old ones stand
     (re.compile(r"\b(block|grant|message|round|rule|session|text|turn)s\b"), r"\1"),  # 1 block, 2 blocks
-    (re.compile(r"^( +└)? +N grant$| {2}N grant$"), ""),  # a writer was slow
     (re.compile(r"^ +(?=TIME)"), ""),  # how wide a column of times is
     (re.compile(r" {2,}"), " "),
 )

@@ -83,7 +83,7 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "A client sends a line. The leader puts it into a round with other new messages, and asks all nodes to vote.",
                 'votesync send "Hello, class"',
-                "each row of the table is a round. ✓ is a yes, ~ a late yes. Three of five votes are enough.",
+                "each row of the table is a round, with its votes and its messages. Three of five votes are enough.",
                 r"#1: round \d+",
                 live=True,
                 afterwards="votesync tail --no-follow --event round -n 1",
@@ -111,7 +111,7 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "The dead node comes back. It reads its journal, and asks the others for the rounds it has missed.",
                 "votesync start $leader",
-                "it had a dot in the votes column. Now it votes again.",
+                "while it was down, the votes column said that it gave no answer. Now it votes again.",
                 r"started with rounds",
                 live=True,
             ),
