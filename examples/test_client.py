@@ -1,4 +1,4 @@
-"""Tests of a client of your own, on real clusters: `pip install pytest votesync`, then `pytest test_client.py`.
+"""Tests of a client of your own, on real clusters. In a clone: `pip install pytest .`, then `pytest examples/test_client.py`.
 
 Each test that has an argument `votesync` gets a fresh cluster, and fails if the shared file breaks a rule. The client may be a
 program in any language. This one is client.py, next to this file.

@@ -34,12 +34,19 @@ def commands():
     return pairs
 
 
+def test_no_page_or_example_installs_votesync_by_name():
+    """It is not on PyPI, where somebody else may take the name."""
+    files = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "examples").rglob("*.py")]
+    by_name = re.compile(r"(pipx?|uv tool) install( [\w-]+)* ['\"]?votesync\b")
+    assert [file.name for file in files if by_name.search(file.read_text("utf-8"))] == []
+
+
 @pytest.mark.long
 def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path):
     clone(tmp_path / "clone")
     shell = Shell(tmp_path)
     try:
-        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export DOCKER_HOST={NOWHERE}")
+        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export DOCKER_HOST={NOWHERE} COLUMNS=80")
         for command, shown in commands():
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
             seen = shell.run(watched)
