@@ -5,12 +5,13 @@ The nodes know nothing of it but their `PEERS`. No packet is lost, and TCP does 
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Mapping
 from itertools import permutations
 from typing import NamedTuple
 
 from benchmarks.procs import free_ports
-from node_runtime.client import background
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults import FaultRequest
 from node_runtime.net.relay import Relay
@@ -37,11 +38,17 @@ class ShapedLinks:
         self._nodes = nodes
         self._starts = {way: Address("127.0.0.1", port) for way, port in zip(ways, free_ports(len(ways)), strict=True)}
         self._relay = Relay(nodes, self._starts)
-        background.loop().call_soon_threadsafe(self._relay.start)
+        self._loop = asyncio.new_event_loop()
+        self._loop.call_soon(self._relay.start)
+        self._thread = threading.Thread(target=self._loop.run_forever, name="links", daemon=True)
+        self._thread.start()
 
     def close(self) -> None:
         """Close all links."""
-        background.do(self._relay.close())
+        asyncio.run_coroutine_threadsafe(self._relay.close(), self._loop).result()
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
 
     def peers(self, node: int) -> dict[int, Address]:
         """What `PEERS` has to tell a node."""
@@ -52,4 +59,4 @@ class ShapedLinks:
         for kind, amount in (("rate", shape.mbit), ("delay", shape.delay_ms)):
             fault = FaultRequest.parse({"kind": kind, "amount": amount}, self._nodes)
             for faults in self._relay.faults.values():
-                background.loop().call_soon_threadsafe(faults.add, fault, steady_ticks())
+                self._loop.call_soon_threadsafe(faults.add, fault, steady_ticks())

@@ -1,178 +1,166 @@
-"""An event loop in a thread, which programs without one share. A forked process gets one of its own.
+"""Threads for the client library, which exist only while they have work, and the hooks that run when a process ends.
 
-The thread must import nothing: a process that is forked meanwhile would have half a module for ever. Nor does it run code of
-the program, which may be waiting for the loop: callbacks and log records go to a second thread.
+These threads must import nothing: a process that is forked meanwhile would have half a module for ever.
 """
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 import contextlib
 import encodings.ascii
-import encodings.idna  # noqa: F401 - for the names of hosts
+import encodings.idna  # noqa: F401 - a name lookup would import it in a thread
 import logging
 import os
 import queue
 import sys
 import threading
-from collections.abc import Callable, Coroutine
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from functools import partial
-from typing import Any, TypeVar
+import weakref
+from collections.abc import Callable
+from typing import Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
 AT_EXIT = 10.0  # seconds that a program waits at its end for what it has posted, and for its last log records
-
-inherited: list[object] = []  # from the parents of this process; the end of any of it would close their connections
-_logger = logging.getLogger("votesync.log")
-_lock = threading.Lock()
-_loop: asyncio.AbstractEventLoop | None = None
-_thread: threading.Thread | None = None
-_calling: threading.Thread | None = None
-_calls: queue.SimpleQueue[Callable[[], object]]
-_posts: set[Future[Any]] = set()
-_last_duties: list[Callable[[], None]] = []
+IDLE_S = 1.0  # a thread without work ends after so long
+JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 
 
-class _Pool(ThreadPoolExecutor):
-    """Goes on working while the program ends: the last log records may have to look for their cluster first."""
-
-    def submit(self, work: Callable[..., T], /, *args: Any, **options: Any) -> Future[T]:
-        try:
-            return super().submit(work, *args, **options)
-        except RuntimeError:  # Python starts no more work in threads
-            future = Future[T]()
-            future.set_result(work(*args, **options))
-            return future
-
-
-class _Post(Future[T]):
-    """The callbacks that the program adds may use the log, and take their time."""
-
-    def cancel(self) -> bool:
-        """Only the loop can. To the program, True would say that the message is not written, which nobody knows."""
-        return is_here() and super().cancel()
-
-    def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
-        super().add_done_callback(fn if is_here() else partial(_aside, fn))
-
-
-def loop() -> asyncio.AbstractEventLoop:
-    """The loop, which runs."""
-    global _loop, _thread, _calling, _calls
-    with _lock:
-        if _loop is None:
-            _thread = threading.current_thread()  # asyncio logs here, and `LogHandler` must not ask for the loop meanwhile
-            try:
-                fresh, _calls = asyncio.new_event_loop(), queue.SimpleQueue()
-            finally:
-                _thread = None
-            fresh.set_default_executor(_Pool())
-            _thread = threading.Thread(target=fresh.run_forever, name="votesync", daemon=True)
-            _calling = threading.Thread(target=_call_for_ever, name="votesync-callbacks", daemon=True)
-            _thread.start()
-            _calling.start()
-            _loop = fresh
-        return _loop
-
-
-def has_begun() -> bool:
-    """Whether this process has used the loop."""
-    return _loop is not None
-
-
-def start(work: Coroutine[Any, Any, T]) -> Future[T]:
-    """Let the loop do something. What is started in order begins in order."""
-    return asyncio.run_coroutine_threadsafe(work, loop())
-
-
-def do(work: Coroutine[Any, Any, T]) -> T:
-    """Let the loop do something, and wait for it; an interrupt cancels it."""
-    future = start(work)
+def start_thread(name: str, target: Callable[[], None]) -> bool:
+    """Start a daemon thread; return False if this process cannot have one now."""
+    if sys.is_finalizing() or _is_uwsgi_master():
+        return False
     try:
-        return future.result()
-    finally:
-        future.cancel()
+        threading.Thread(target=target, name=name, daemon=True).start()
+    except RuntimeError:  # Python 3.12 and later start no thread while the program ends
+        return False
+    return True
 
 
-def post(work: Coroutine[Any, Any, T]) -> Future[T]:
-    """`start` something whose future goes to the program. The end of the program waits for it."""
-    future = start(work)
-    _posts.add(future)
-    future.add_done_callback(_posts.discard)
-    future.__class__ = _Post  # asyncio makes the future, and takes no class for it
-    return future
+def _is_uwsgi_master() -> bool:
+    """uWSGI forks without telling Python. If a thread waits for the GIL at that moment, the new worker hangs."""
+    uwsgi = sys.modules.get("uwsgi")
+    return hasattr(uwsgi, "worker_id") and uwsgi is not None and uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0
 
 
-def is_here() -> bool:
-    """Whether this is the thread of the loop, which must not wait for itself."""
-    return threading.current_thread() is _thread
+class Job(Generic[T]):
+    """Calls a function that has no timeout, such as a name lookup, in a thread; without threads, at once."""
 
+    def __init__(self, function: Callable[[], T]) -> None:
+        self.is_done = False
+        self.result: T | None = None
+        self.error: Exception | None = None
+        self._function = function
+        if not start_thread("votesync-lookup", self._run):
+            self._run()
 
-def log_record(level: int, message: str, *args: object) -> None:
-    """Log what a client does. `logging` has locks, and holds one while it flushes the handlers that it replaces."""
-    _aside(_logger.log, level, message, *args)
-
-
-def await_callbacks(timeout: float) -> None:
-    """Wait until the callbacks of all finished posts have returned, but no longer than so many seconds."""
-    if has_begun() and threading.current_thread() is not _calling:
-        reached = threading.Event()
-        _calls.put(reached.set)
-        reached.wait(timeout)
-
-
-def _aside(function: Callable[..., object], *args: object) -> None:
-    if is_here():
-        _calls.put(partial(function, *args))
-    else:
-        function(*args)
-
-
-def _call_for_ever() -> None:
-    while True:
+    def _run(self) -> None:
         try:
-            _calls.get()()
-        except BaseException:  # even `sys.exit` in one callback must not cancel all later ones
-            logging.getLogger("votesync").exception("a callback failed")
+            self.result = self._function()
+        except Exception as error:  # noqa: BLE001 - the owner of the job handles it
+            self.error = error
+        self.is_done = True
 
 
-def at_exit(duty: Callable[[], None]) -> None:
-    """Call this when the program ends, after the posts are finished."""
-    _last_duties.append(duty)
+class Worker:
+    """At most one thread, which calls `work` again for as long as `has_work` is true.
+
+    `start` waits for no lock, so a signal handler may call it even if it has interrupted another `start`.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._running = threading.Lock()
+        self.is_running = self._running.locked
+
+    def start(self, work: Callable[[], None], has_work: Callable[[], bool]) -> bool:
+        """Make sure that the thread runs; return False if there can be none."""
+        return self.is_running() or start_thread(self._name, lambda: self.run(work, has_work))
+
+    def run(self, work: Callable[[], None], has_work: Callable[[], bool]) -> None:
+        """Do the work in the calling thread, unless another one does."""
+        # `has_work` is asked after the release: whoever added work before that saw this thread running, and relies on it.
+        while has_work() and self._running.acquire(blocking=False):
+            try:
+                work()
+            finally:
+                self._running.release()
 
 
-def _finish() -> None:
-    """Nothing that the program has handed over is lost without a word."""
-    posts = _posts.copy()
-    wait(posts, AT_EXIT)
-    _posts.difference_update(posts)
-    if left := sum(not post.cancelled() and (not post.done() or post.exception() is not None) for post in posts):
-        sys.stderr.write(f"votesync: {left} posted message{'s' * (left != 1)} may be lost: no acknowledgement came.\n")
-    await_callbacks(AT_EXIT)
-    for duty in _last_duties:
-        duty()
+class Callbacks:
+    """Runs code of the program one call after the other, in a thread of its own, so that it may use the log and block."""
+
+    def __init__(self) -> None:
+        self._queue: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
+        self._worker = Worker("votesync-callbacks")
+        self._thread_id: int | None = None
+
+    def put(self, callback: Callable[[], object]) -> None:
+        """Queue a callback. If there can be no thread, `wait` calls it."""
+        self._queue.put(callback)
+        self._worker.start(self._call_until_idle, self._has_work)
+
+    def wait(self, timeout: float) -> None:
+        """Wait until the queued callbacks have returned, for `timeout` seconds at most."""
+        if threading.get_ident() == self._thread_id or not (self._has_work() or self._worker.is_running()):
+            return
+        reached = threading.Event()
+        self._queue.put(reached.set)
+        if not self._worker.start(self._call_until_idle, self._has_work):
+            self._worker.run(lambda: self._call_until_idle(0.0), self._has_work)
+        reached.wait(max(0.0, min(timeout, threading.TIMEOUT_MAX)))
+
+    def _has_work(self) -> bool:
+        return not self._queue.empty()
+
+    def _call_until_idle(self, idle_s: float = IDLE_S) -> None:
+        self._thread_id = threading.get_ident()
+        with contextlib.suppress(queue.Empty):
+            while True:
+                _call_and_log_errors(self._queue.get(timeout=idle_s))
+        self._thread_id = None
 
 
-def _forget() -> None:
-    """In a forked process: the threads are not there, and whoever held the lock neither."""
-    global _lock, _loop, _thread, _calling
-    if _loop is not None:
-        inherited.append((_loop, asyncio.all_tasks(_loop)))
-    _lock, _loop, _thread, _calling = threading.Lock(), None, None, None
-    _posts.clear()
+def _call_and_log_errors(callback: Callable[[], object]) -> None:
+    try:
+        callback()
+    except BaseException:  # even `sys.exit` in one callback must not cancel all later ones
+        logging.getLogger("votesync").exception("a callback failed")
 
 
-def after_fork(then: Callable[[], None]) -> None:
-    """Call this in forked processes, where there are any."""
-    if hasattr(os, "register_at_fork"):
-        os.register_at_fork(after_in_child=then)
+class Unfinished(Protocol):
+    """Something that may hold messages when its process ends."""
+
+    def finish(self) -> None:
+        """Wait for the messages, and report on stderr those that are left."""
 
 
-after_fork(_forget)
-atexit.register(_finish)
-# Workers of `multiprocessing` end without `atexit`, but they do run this hook, which comes before the other threads end.
-with contextlib.suppress(RuntimeError):  # the program is ending already
-    threading._register_atexit(_finish)  # type: ignore[attr-defined]  # as `concurrent.futures` does
+class ExitHooks:
+    """Finishes what was added in this process, in each of the ways in which a Python process ends in good order."""
+
+    def __init__(self) -> None:
+        self.have_run = False  # nothing waits for later messages
+        self._added: weakref.WeakKeyDictionary[Unfinished, tuple[int, int]] = weakref.WeakKeyDictionary()
+        atexit.register(self._run_last)
+        # Workers of `multiprocessing` end without `atexit`, but they do run this hook.
+        with contextlib.suppress(RuntimeError):  # the program is ending already
+            threading._register_atexit(self._run)  # type: ignore[attr-defined]  # as `concurrent.futures` does
+
+    def add(self, unfinished: Unfinished, order: int) -> None:
+        """Finish this when the current process ends, the lowest `order` first."""
+        self._added[unfinished] = (os.getpid(), order)
+        # The pool processes of Celery end with `os._exit`, and announce that only with this signal.
+        signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
+        if signal is not None:
+            signal.connect(self._run, weak=False, dispatch_uid="votesync")
+
+    def _run(self, **_: object) -> None:
+        for unfinished, (pid, _order) in sorted(self._added.copy().items(), key=lambda item: item[1]):
+            if pid == os.getpid():
+                unfinished.finish()
+
+    def _run_last(self) -> None:
+        self._run()
+        self.have_run = True
+
+
+exit_hooks = ExitHooks()

@@ -1,11 +1,9 @@
-"""The client library: appends messages exactly once, through whichever nodes are alive.
-
-A client has one session and numbers its messages from 1. What is not acknowledged is sent again, in order and under
-the same numbers, after each reconnect: the nodes drop what is decided already. So an ack means once and for all,
-and without one the outcome is unknown (rule 37): the client never says "failed" of what may still happen.
+"""`Client`: one session for asyncio, with explicit nodes, numbers and history. It appends messages exactly once.
 
     async with Client([Address("127.0.0.1", 5000)], "c1", last_seq=0) as client:
         ack = await client.append("hello")
+
+Without an acknowledgement the outcome is unknown (rule 37): the client never says "failed" of what may still happen.
 """
 
 from __future__ import annotations
@@ -17,18 +15,18 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.client.background import log_record
 from node_runtime.client.credentials import PLAIN, Access, Credentials
-from node_runtime.client.history import History, now_mono
-from node_runtime.client.link import CONNECT_S, Link, ask_last_seq, backoff, until_home
+from node_runtime.client.failover import Link
+from node_runtime.client.history import History
+from node_runtime.client.link import AsyncDriver, ask_last_seq
+from node_runtime.client.session import Message, Session
+from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.blocks import is_session, text_fault
-from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_TIME, NodeId
 
-_TICK_S = 0.1
-_BATCH = 4096
+_FLUSH_S = 0.1  # how often the history is written
 
 
 class Ack(NamedTuple):
@@ -44,24 +42,15 @@ class OutcomeUnknownError(NodeError):
     """No acknowledgement in time: the message may be in the file, may still be written, or may be lost."""
 
 
-class _Item(NamedTuple):
-    seq: int
-    time: int
-    text: str
-    future: asyncio.Future[Ack] | None
-
-
-class Client:
+class Client(AsyncDriver):
     """One session. Not for more than one event loop; many tasks may append at once.
 
     `window` messages at most are unacknowledged at a time; more wait in `post`. `nodes` are the ids of the nodes at
     `addresses`, for the history (default: their positions). `last_seq` is the highest number the session has used
     (default: the nodes are asked); `invoked` the highest that is in the history already. A node that says nothing for
-    `silence_s` is left for the next one; the first one gets `patience_s` to come up. `on_ack` hears of every ack.
+    `silence_s` is left for the next one; the first one gets `patience_s` to come up. `on_ack` is called for every ack.
     Nodes of another `cluster`, which may have come to an address whose node died, are left alone.
     """
-
-    turned_away: tuple[str, str] | None = None  # code and reason of the last node that could take nothing, until one can
 
     def __init__(
         self,
@@ -82,31 +71,24 @@ class Client:
         assert window >= 1
         if not is_session(session):
             raise ClientProtocolError("bad_session", f"session {session!r}: must be 1 to 64 letters, digits or _ . : -")
+        state = Session(session, last_seq, window=window, invoked=invoked, silence_s=silence_s, patience_s=patience_s)
+        state.set_cluster([*zip(nodes or range(len(addresses)), addresses, strict=True)], cluster, credentials.token)
+        state.history = history
+        super().__init__(state, credentials)
         self.session = session
-        self.window = window
-        self.acked = 0  # how many of this client's messages
-        self._nodes = [*zip(nodes or range(len(addresses)), addresses, strict=True)]
-        self._turn = self._failures = self._time = 0
         self._history = history
-        self._last_seq = last_seq
-        self._invoked = invoked
-        self._silence_s, self._patience_s = silence_s, patience_s
         self._on_ack = on_ack
-        self._cluster, self._credentials = cluster, credentials
-        self._unsent: deque[_Item] = deque()
-        self._sent: deque[_Item] = deque()
-        self._link: Link | None = None
-        self._heard = 0.0
-        self._is_pumping = False
-        self._broken: NodeError | None = None
-        self._reserved = 0  # places in the window of waiters that were woken and have not run
+        self._cluster = cluster
+        self._last_time = 0
+        self._flush_at = 0.0
+        self._futures: dict[Message, asyncio.Future[Ack]] = {}
+        self._reserved = 0  # slots of the window for waiters that were woken and have not run yet
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._drained: list[asyncio.Future[None]] = []
-        self._tasks: list[asyncio.Task[None]] = []
 
     @classmethod
     def with_access(cls, access: Access, session: str, **options: Any) -> Client:
-        """A client of the cluster that a file of `votesync access` describes. `options` are further arguments."""
+        """Make a client of the cluster that a file of `votesync access` describes. `options` are further arguments."""
         nodes, addresses = zip(*access.nodes, strict=True)
         return cls(addresses, session, nodes=nodes, cluster=access.cluster, credentials=access.credentials, **options)
 
@@ -118,57 +100,68 @@ class Client:
         await self.close()
 
     @property
+    def window(self) -> int:
+        """How many messages may be unacknowledged at a time."""
+        return self._session.window
+
+    @window.setter
+    def window(self, window: int) -> None:
+        self._session.window = window
+
+    @property
+    def acked(self) -> int:
+        """How many messages of this client are acknowledged."""
+        return self._session.acked
+
+    @property
+    def turned_away(self) -> tuple[str, str] | None:
+        """Code and reason of the last node that could take nothing, until one can."""
+        return self._session.turned_away
+
+    @property
     def last_seq(self) -> int:
         """The highest number that was given out."""
-        return self._last_seq or 0
+        return self._session.acked_seq + len(self._session.pending)
 
     @property
     def pending(self) -> int:
-        """How many messages are not acknowledged."""
-        return len(self._unsent) + len(self._sent)
+        """How many messages are neither acknowledged nor refused."""
+        if self._session.error is None:
+            return len(self._session.pending)
+        return sum(not message.is_refused for message in self._session.pending)
 
     @property
     def is_connected(self) -> bool:
         """Whether a node has answered and is still there."""
-        return self._link is not None and self._link.is_ready
+        return self._session.is_ready
 
     async def start(self) -> None:
         """Start to connect; if the session's last number is not known, ask for it first, as long as it takes."""
-        if self._last_seq is None:
-            self._last_seq = await ask_last_seq(
-                [address for _, address in self._nodes], self.session, self._cluster, self._credentials
-            )
-        self._tasks = [asyncio.create_task(self._stay_connected()), asyncio.create_task(self._tick())]
-        for task in self._tasks:
-            task.add_done_callback(self._task_ended)
+        state = self._session
+        if not state.knows_last_seq:
+            addresses = [address for _, address in state.failover.nodes]
+            state.acked_seq = await ask_last_seq(addresses, self.session, self._cluster, self._credentials)
+            state.knows_last_seq = True
+        self._start()
 
     async def close(self) -> int:
-        """End; returns how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
-        unknown = self.stop()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        return unknown
+        """End, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
+        try:
+            return self._end_session()
+        finally:
+            await self._stop_and_wait()
 
     def stop(self) -> int:
         """`close` without waiting until the tasks have ended."""
-        for task in self._tasks:
-            task.cancel()
-        if self._link is not None:
-            self._link.transport.abort()
-            self._link = None
-        unknown = self._end_history()
-        why = "the client was closed before the acknowledgement; the message may still be written"
-        self._give_up(self._broken or OutcomeUnknownError(why))
-        return unknown
+        self._stop()
+        return self._end_session()
 
-    def _end_history(self) -> int:
-        """Note the messages whose outcome stays unknown; returns how many they are."""
-        unknown = [item.seq for item in (*self._sent, *self._unsent) if item.seq <= self._invoked]
+    def _end_session(self) -> int:
+        self._give_up(OutcomeUnknownError("the client was closed before the acknowledgement; the message may still be written"))
+        unknown = self._session.record_unknown(time.monotonic())
         if self._history is not None:
-            mono = now_mono()
-            for seq in unknown:
-                self._history.unknown(seq, mono)
             self._history.flush()
-        return len(unknown)
+        return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
         """Send one message and wait for its ack. `stamp` is its time, microseconds (default: now).
@@ -185,7 +178,7 @@ class Client:
             raise OutcomeUnknownError(f"no ack in {timeout} s; the message may still be written") from None
 
     async def post(self, text: str, stamp: int | None = None, future: asyncio.Future[Ack] | None = None) -> int:
-        """Send one message without waiting for its ack, only for room in the window; returns its number.
+        """Send one message without waiting for its ack, only for room in the window. Return its number.
 
         Raises: ClientProtocolError for what can never be taken; OutcomeUnknownError if the client is closed.
         """
@@ -194,250 +187,129 @@ class Client:
             raise ClientProtocolError("bad_text", f"message: {fault}")
         if stamp is not None and not 0 <= stamp <= MAX_TIME:
             raise ClientProtocolError("bad_time", f"time: must be microseconds from 0 to {MAX_TIME}")
-        if self._waiters or self.pending + self._reserved >= self.window:
-            await self._room()
-        if self._broken is not None:
-            raise self._broken
-        assert self._last_seq is not None, "call start() first"
-        self._last_seq += 1
-        self._time = max(time.time_ns() // 1000, self._time) if stamp is None else stamp
-        self._unsent.append(_Item(self._last_seq, self._time, text, future))
+        state = self._session
+        if self._waiters or len(state.pending) + self._reserved >= state.window:
+            await self._wait_for_slot()
+        if state.error is not None:
+            raise state.error
+        assert state.knows_last_seq, "call start() first"
+        self._last_time = max(time.time_ns() // 1000, self._last_time) if stamp is None else stamp
+        message = Message(text, self._last_time)
+        state.add((message,))
+        if future is not None:
+            self._futures[message] = future
         self._pump_soon()
-        return self._last_seq
+        return self.last_seq
 
     def withdraw(self, future: asyncio.Future[Ack]) -> bool:
-        """Take a message back that was posted with this future; False if a node may have it. Those behind it move up."""
-        place = next((place for place, item in enumerate(self._unsent) if item.future is future), None)
-        if place is None or self._unsent[place].seq <= self._invoked or self._last_seq is None:
+        """Take back the message that was posted with this future; False if a node may have it. Later messages move up."""
+        messages = [message for message, known in self._futures.items() if known is future]
+        if not self._session.withdraw(messages):
             return False
-        del self._unsent[place]  # the others get their new numbers when they are sent: thousands may time out in a row
-        self._last_seq -= 1
-        self._let_in()
+        del self._futures[messages[0]]
+        self._wake_waiters()
         return True
 
     def seq_of(self, future: asyncio.Future[Ack]) -> int | None:
-        """The number of the message that was posted with this future; None once it is acknowledged, refused or withdrawn."""
-        return next((item.seq for item in (*self._sent, *self._unsent) if item.future is future), None)
+        """Return the number of the message with this future; None once it is acknowledged, refused or withdrawn."""
+        for seq, message in enumerate(self._session.pending, self._session.acked_seq + 1):
+            if self._futures.get(message) is future and not message.is_refused:
+                return seq
+        return None
 
     async def drain(self) -> None:
         """Wait until everything is acknowledged.
 
         Raises: ClientProtocolError, OutcomeUnknownError.
         """
-        if self._broken is not None:
-            raise self._broken
+        if self._session.error is not None:
+            raise self._session.error
         if self.pending:
             future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drained.append(future)
             await future
 
-    # --- the connection ---
-
-    async def _stay_connected(self) -> None:
-        """Stay connected to some node. The first is the client's own: it gets time to start, and is returned to."""
-        loop = asyncio.get_running_loop()
-        patient_until = loop.time() + self._patience_s
-        while True:
-            node, address = self._nodes[self._turn % len(self._nodes)]
-            if await self._visit(node, address):
-                self._turn = self._failures = 0
-                continue
-            if self.acked or self._turn or loop.time() > patient_until:
-                self._turn += 1
-                pause = backoff(self._failures, len(self._nodes))
-            else:
-                pause = backoff(self._failures, 1)
-            self._failures += 1
-            await asyncio.sleep(pause)
-
-    async def _visit(self, node: NodeId, address: Address) -> bool:
-        """Connect, say hello, stay until the connection is of no more use; true where the client's own node is back."""
-        loop = asyncio.get_running_loop()
-        link = Link(self, node)
-        try:
-            async with asyncio.timeout(CONNECT_S):
-                wire, _ = await loop.create_connection(lambda: link, address.host, address.port, ssl=self._credentials.tls)
-                self._credentials.check(wire)
-        except (OSError, TimeoutError, ClientProtocolError):
-            return False  # refused, unreachable, unknown name, no node
-        self._link, self._heard = link, loop.time()
-        link.transport.write(hello_request(self.session, self._cluster, self._credentials.token))
-        (_, own), is_away = self._nodes[0], self._turn % len(self._nodes) != 0
-        home = asyncio.create_task(until_home(own, self.session, self._cluster, self._credentials)) if is_away else None
-        try:
-            await asyncio.wait([link.lost, *([home] if home else [])], return_when=asyncio.FIRST_COMPLETED)
-            return home is not None and home.done()
-        finally:
-            if home is not None:
-                home.cancel()
-            if link.is_ready:
-                log_record(logging.INFO, "%s left node %d", self.session, node)
-            self._link = None
-            link.transport.abort()
+    # --- the driver ---
 
     def linked(self, link: Link, last_seq: int = 0) -> None:
-        """The node answered `hello` with the last number that it has: send what is not acknowledged, oldest first."""
-        if link is not self._link:
-            return
-        self._unsent.extendleft(reversed(self._sent))
-        self._sent.clear()
-        self.turned_away = None
-        link.is_ready = True
-        log_record(logging.INFO, "%s writes through node %d", self.session, link.node)
-        self.pump()
-
-    async def _tick(self) -> None:
-        """Bring the history to disk now and then, and leave a node that is silent."""
-        loop = asyncio.get_running_loop()
-        while True:
-            await asyncio.sleep(_TICK_S)
-            if self._history is not None:
-                self._history.flush()
-            link = self._link
-            owes = link is not None and (self._sent or not link.is_ready)
-            if link is not None and owes and loop.time() - self._heard > self._silence_s:
-                link.leave()
-
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
-        """An exception in a task is a bug or a full disk; waiting callers must get it (rule 54)."""
-        error = None if task.cancelled() else task.exception()
-        if error is not None:
-            self._give_up(OutcomeUnknownError(f"the client stopped: {error!r}"))
-
-    # --- sending ---
-
-    def _pump_soon(self) -> None:
-        if not self._is_pumping and self._link is not None:
-            self._is_pumping = True
-            asyncio.get_running_loop().call_soon(self.pump)
-
-    def pump(self) -> None:
-        """Send the unsent messages, as one line if they fit."""
-        self._is_pumping = False
-        link = self._link
-        if link is None or not link.is_ready:
-            return
-        if self._unsent and not self._sent:
-            self._heard = asyncio.get_running_loop().time()
-        while self._unsent and not link.is_choked:
-            first = self.last_seq - len(self._unsent) + 1
-            taken = [self._unsent.popleft() for _ in range(min(_BATCH, len(self._unsent)))]
-            items = [  # close the gaps of `withdraw`; what a node may have keeps its number
-                item._replace(seq=seq) if item.seq > max(seq, self._invoked) else item for seq, item in enumerate(taken, first)
-            ]
-            try:
-                self._record(items, link.node)
-            except OSError as error:  # every message must be in the history before it is sent
-                self._sent.extend(items)
-                why = f"cannot write the history ({error.strerror}); free some disk space and start again"
-                self._give_up(OutcomeUnknownError(why))
-                return
-            self._invoked = max(self._invoked, items[-1].seq)
-            self._sent.extend(items)
-            messages = [(item.time, item.text) for item in items]
-            link.transport.writelines(append_requests(self.session, items[0].seq, messages))
-
-    def _record(self, items: list[_Item], node: NodeId) -> None:
-        history = self._history
-        if history is None:
-            return
-        mono = now_mono()
-        again = [item.seq for item in items if item.seq <= self._invoked]
-        if again:
-            history.resend(again[0], again[-1], node, mono)
-        for item in items[len(again) :]:
-            history.invoke(item.seq, item.time, item.text, node, mono)
-        history.barrier()
-
-    # --- replies ---
+        """Send all that is not acknowledged on a link whose node has answered `hello` with `last_seq`."""
+        self._session.start_sending(link, last_seq)
+        self._pump_soon()
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """One reply of the node."""
-        if link is not self._link:
-            return
-        self._heard = asyncio.get_running_loop().time()
-        match reply:
-            case {"ok": True, "seq": int(seq)} if reply.get("session") == self.session:
-                self._acknowledged(link.node, seq, reply.get("round"), reply.get("offset"))
-            case {"ok": True, "last_seq": int(last_seq)}:
-                self.linked(link, last_seq)
-            case {"ok": False, "retry": False, "code": str(code), "error": str(text)}:
-                self._refused(code, text, reply.get("seq"))
-            case _:
-                if "code" in reply:
-                    self.turned_away = str(reply["code"]), str(reply.get("error"))
-                link.leave()
-
-    def _acknowledged(self, node: NodeId, seq: int, index: int | None, offset: int | None) -> None:
-        """Everything up to `seq` is in the file: a session's messages are decided in order (promise 4)."""
-        mono = now_mono()
-        sent, history = self._sent, self._history
-        while sent and sent[0].seq <= seq:
-            item = sent.popleft()
-            ack = Ack(item.seq, index, offset if item.seq == seq else None, node)
-            if history is not None:
-                history.ok(ack.seq, ack.round, ack.offset, mono)
-            self.acked += 1
-            if item.future is not None and not item.future.done():
-                item.future.set_result(ack)
+        """Process one reply of a node."""
+        state = self._session
+        for message in state.receive(link, reply, time.monotonic()):
+            ack = Ack(message.seq, message.round, message.offset, link.node)
+            future = self._futures.pop(message, None)
+            if future is not None and not future.done():
+                future.set_result(ack)
             if self._on_ack is not None:
                 self._on_ack(ack)
-        self._failures = 0
-        self._let_in()
-        if not self.pending:
-            drained, self._drained = self._drained, []
-            for future in drained:
-                if not future.done():
-                    future.set_result(None)
+        if state.error is not None:
+            self._give_up(state.error)
+        self._wake_waiters()
+        while self._drained and not state.pending:
+            drained = self._drained.pop()
+            if not drained.done():
+                drained.set_result(None)
 
-    def _refused(self, code: str, text: str, seq: int | None) -> None:
-        """A message can never be taken. Its number is not used up, so those behind it cannot be either."""
-        items = [item for item in self._sent if item.seq == seq]
-        if self._history is not None and items:
-            self._history.fail(items[0].seq, code, now_mono())
-        for item in items:
-            self._sent.remove(item)
-        error = ClientProtocolError(code, f"the node refused {f'message {seq}' if seq else 'this client'}: {text}", seq=seq)
-        for item in items:
-            if item.future is not None and not item.future.done():
-                item.future.set_exception(error)
-        self._give_up(error)
+    def _advance(self, now: float) -> None:
+        self._session.advance(now)
+        while self._session.events:
+            LOGGER.log(logging.INFO, describe_event(self.session, self._session.events.pop(0)))
+        if now >= self._flush_at:
+            self._flush_at = now + _FLUSH_S
+            if self._history is not None:
+                self._history.flush()
+
+    def _outgoing(self, now: float) -> bytes:
+        data = self._session.outgoing(now)
+        if self._history is not None:
+            self._history.barrier()  # every message must be in the history before it is sent
+        return data
+
+    def _wake_at(self, now: float) -> float:
+        if self._history is None:
+            return super()._wake_at(now)
+        return min(super()._wake_at(now), self._flush_at)
+
+    def _fail(self, error: Exception) -> None:
+        why = f"the client stopped: {error!r}"
+        if isinstance(error, OSError):
+            why = f"cannot write the history ({error.strerror}); free some disk space and start again"
+        self._give_up(OutcomeUnknownError(why))
+        self._stop()
 
     def _give_up(self, error: NodeError) -> None:
-        """Stop sending; every waiter gets the reason."""
-        self._broken = error
-        for item in [*self._sent, *self._unsent]:
-            if item.future is not None and not item.future.done():
-                item.future.set_exception(error)
-                item.future.exception()  # seen: it is no error if nobody waits any more
-        for future in [*self._drained, *self._waiters]:
+        """Stop sending, and give the reason to every waiter."""
+        self._session.stop(error)
+        futures: list[asyncio.Future[Any]] = [*self._futures.values(), *self._drained, *self._waiters]
+        for future in futures:
             if not future.done():
-                future.set_exception(error)
-                future.exception()
+                future.set_exception(self._session.error or error)
+                future.exception()  # marks it as retrieved: it is no error if nobody waits any more
 
     # --- the window ---
 
-    async def _room(self) -> None:
-        """Wait in line for a place in the window."""
-        if self._broken is not None:
-            raise self._broken
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    async def _wait_for_slot(self) -> None:
+        """Wait in line until the window has room."""
+        if self._session.error is not None:
+            raise self._session.error
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[None] = loop.create_future()
         self._waiters.append(future)
         try:
             await future
         finally:
             if future.done() and not future.cancelled() and future.exception() is None:
                 self._reserved -= 1
-                self._let_in_soon()
+                if self._waiters:  # this task may have been cancelled meanwhile, which frees its slot
+                    loop.call_soon(self._wake_waiters)
 
-    def _let_in_soon(self) -> None:
-        """A place was taken, or given back by a task that was cancelled meanwhile."""
-        if self._waiters:
-            asyncio.get_running_loop().call_soon(self._let_in)
-
-    def _let_in(self) -> None:
-        """Wake as many waiters as there is room for; a place is theirs until they run."""
-        while self._waiters and self.pending + self._reserved < self.window:
+    def _wake_waiters(self) -> None:
+        """Wake as many waiters as there is room for, and reserve their slots until they run."""
+        while self._waiters and len(self._session.pending) + self._reserved < self.window:
             future = self._waiters.popleft()
             if not future.done():
                 future.set_result(None)

@@ -1,128 +1,221 @@
-"""The client's end of one connection, and `hello` on a connection of its own."""
+"""The asyncio driver of a session: opens the connections that the session wants, and passes bytes and time to it."""
 
 from __future__ import annotations
 
 import asyncio
-import itertools
-import json
+import math
 import ssl
+import time
 from collections.abc import Sequence
-from typing import Any, Protocol, cast
+from typing import Any, cast
 
 from node_runtime.client.credentials import PLAIN, Credentials
+from node_runtime.client.failover import CONNECT_S, Link, backoff
+from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
-from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address
-from node_runtime.protocol.messages import NodeId
 
-CONNECT_S = 2.0
-HOME_S = 2.0  # how often the own node is asked whether it is back
-NOT_LET_IN = frozenset({"no_token", "wrong_token"})  # what a node answers to who has not the right credentials
-BACKOFF_S = (0.0, 0.02, 0.05, 0.1, 0.2, 0.5)
+__all__ = ["CONNECT_S", "NOT_LET_IN", "AsyncDriver", "ask_last_seq", "backoff"]
+
+NOT_LET_IN = frozenset({"no_token", "wrong_token"})  # what a node answers to a client without the right credentials
 
 
-def backoff(failures: int, nodes: int) -> float:
-    """Seconds to wait after so many failures in a row: none until each node has been tried once."""
-    return BACKOFF_S[min(failures // nodes, len(BACKOFF_S) - 1)]
+class _Connection(asyncio.Protocol):
+    """The connection of one link."""
 
-
-class LinkUser(Protocol):
-    """The owner of a link."""
-
-    def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """A line from the node."""
-
-    def pump(self) -> None:
-        """The link has room again."""
-
-
-class Link(asyncio.Protocol):
-    """One connection to one node. `lost` is done when it is of no more use."""
-
-    transport: asyncio.Transport
-
-    def __init__(self, user: LinkUser, node: NodeId) -> None:
-        self.node = node
-        self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.is_ready = False  # hello was answered
-        self.is_choked = False  # the node does not read
-        self._user = user
-        self._rest = b""
+    def __init__(self, driver: AsyncDriver, link: Link) -> None:
+        self.transport: asyncio.Transport | None = None
+        self.is_paused = False  # the node does not read
+        self._driver = driver
+        self._link = link
+        self.opening = asyncio.create_task(driver._connect(link, self))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast("asyncio.Transport", transport)  # uvloop's is none by inheritance
-        self.transport = transport
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's does not inherit from it
 
     def data_received(self, data: bytes) -> None:
-        lines = (self._rest + data).split(b"\n")
-        self._rest = lines.pop()
-        for line in lines:
-            try:
-                reply = json.loads(line)
-            except (ValueError, RecursionError):
-                reply = None
-            if not isinstance(reply, dict):
-                self.leave()  # whoever answers so is no node
-                return
-            self._user.heard(self, reply)
+        for reply in self._link.parse(data):
+            self._driver.heard(self._link, reply)
+        self._driver.pump()
 
     def pause_writing(self) -> None:
-        self.is_choked = True
+        self.is_paused = True
 
     def resume_writing(self) -> None:
-        self.is_choked = False
-        self._user.pump()
+        self.is_paused = False
+        self._driver._pump_soon()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.leave()
+        self._driver._session.drop(self._link, time.monotonic())
+        self._driver._pump_soon()
 
-    def leave(self) -> None:
-        """Give up this connection."""
-        if not self.lost.done():
-            self.lost.set_result(None)
+    def close(self) -> None:
+        """Close the connection, or stop opening it."""
+        self.opening.cancel()
+        if self.transport is not None:
+            self.transport.abort()
+
+
+class AsyncDriver:
+    """Drives a session in the running event loop. Subclasses add messages and report their outcomes in `_advance`."""
+
+    def __init__(self, session: Session, credentials: Credentials) -> None:
+        self._session = session
+        self._credentials = credentials
+        self._connections: dict[Link, _Connection] = {}
+        self._task: asyncio.Task[None] | None = None  # while the driver runs
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = math.inf
+        self._is_pump_due = False
+
+    def heard(self, link: Link, reply: dict[str, Any]) -> None:
+        """Process one reply of a node."""
+        self._session.receive(link, reply, time.monotonic())
+
+    def pump(self) -> None:
+        """Do what is due: open and close connections, send messages, and set the timer."""
+        self._is_pump_due = False
+        if self._task is None:
+            return
+        try:
+            now = time.monotonic()
+            self._advance(now)
+            self._match_connections()
+            self._send(now)
+            self._set_timer(now)
+        except Exception as error:  # noqa: BLE001 - a bug or a full disk; the waiting callers get it (rule 54)
+            self._fail(error)
+
+    def _advance(self, now: float) -> None:
+        self._session.advance(now)
+
+    def _outgoing(self, now: float) -> bytes:
+        return self._session.outgoing(now)
+
+    def _wake_at(self, now: float) -> float:
+        return self._session.failover.wake_at
+
+    def _fail(self, error: Exception) -> None:
+        """Pass an unexpected error on to everybody who waits."""
+        raise NotImplementedError
+
+    def _start(self) -> None:
+        self._task = asyncio.create_task(_wait_until_cancelled())
+        # The end of `asyncio.run` cancels all tasks, which is the last chance to close the connections.
+        self._task.add_done_callback(self._task_ended)
+        self._pump_soon()
+
+    def _task_ended(self, task: asyncio.Task[None]) -> None:
+        if task is self._task:
+            self._stop()
+
+    def _stop(self) -> None:
+        """Close all connections and cancel the timer."""
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_at = math.inf
+        while self._connections:
+            self._connections.popitem()[1].close()
+
+    async def _stop_and_wait(self) -> None:
+        tasks = [connection.opening for connection in self._connections.values()]
+        if self._task is not None:
+            tasks.append(self._task)
+        self._stop()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _pump_soon(self) -> None:
+        """Pump once after the tasks that are ready now, so that their messages share a request."""
+        if self._task is not None and not self._is_pump_due:
+            self._is_pump_due = True
+            self._task.get_loop().call_soon(self.pump)
+
+    def _match_connections(self) -> None:
+        links = self._session.failover.links
+        if links == tuple(self._connections):
+            return
+        for link in self._connections.keys() - links:
+            self._connections.pop(link).close()
+        for link in links:
+            if link not in self._connections:
+                self._connections[link] = _Connection(self, link)
+
+    async def _connect(self, link: Link, connection: _Connection) -> None:
+        loop = asyncio.get_running_loop()
+        tls = self._credentials.tls
+        try:
+            transport, _ = await loop.create_connection(lambda: connection, link.address.host, link.address.port, ssl=tls)
+            self._credentials.check(transport)
+        except ssl.SSLCertVerificationError:
+            self._session.drop_untrusted(link, time.monotonic())
+        except (OSError, UnicodeError, ClientProtocolError):  # refused, unreachable, an unknown name, or not a node
+            self._session.drop(link, time.monotonic())
+        else:
+            transport.write(self._session.connected(link, time.monotonic()))
+        self._pump_soon()
+
+    def _send(self, now: float) -> None:
+        link = self._session.failover.link
+        if link is None:
+            return
+        connection = self._connections[link]
+        while connection.transport is not None and not connection.is_paused and (data := self._outgoing(now)):
+            connection.transport.write(data)
+
+    def _set_timer(self, now: float) -> None:
+        """Reset the timer only to an earlier time: one that fires too early is cheaper than a new one for each message."""
+        wake_at = self._wake_at(now)
+        if wake_at < self._timer_at:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_at = wake_at
+            self._timer = asyncio.get_running_loop().call_later(max(0.0, wake_at - now), self._timer_fired)
+
+    def _timer_fired(self) -> None:
+        self._timer_at = math.inf
+        self.pump()
+
+
+async def _wait_until_cancelled() -> None:
+    await asyncio.Event().wait()
+
+
+class _LastSeqQuery(AsyncDriver):
+    """Drives a session without messages until a node has answered `hello`."""
+
+    async def ask(self) -> int:
+        self._answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._start()
+        try:
+            return await self._answer
+        finally:
+            self._stop()
+
+    def _advance(self, now: float) -> None:
+        super()._advance(now)
+        if self._session.error is not None:
+            self._fail(self._session.error)
+        elif self._session.knows_last_seq and not self._answer.done():
+            self._answer.set_result(self._session.acked_seq)
+
+    def _fail(self, error: Exception) -> None:
+        if not self._answer.done():
+            self._answer.set_exception(error)
 
 
 async def ask_last_seq(
     addresses: Sequence[Address], session: str, cluster: str | None = None, credentials: Credentials = PLAIN
 ) -> int:
-    """The highest number of a session that is decided, from the first node that answers.
+    """Return the highest decided number of a session, from the first node that answers.
 
     Waits as long as it takes; use `asyncio.timeout` to limit it.
 
     Raises: ClientProtocolError if a node does not let this client in.
     """
-    for attempt, address in enumerate(itertools.cycle(addresses), 1):
-        last = await _hello(address, session, cluster, credentials)
-        if last is not None:
-            return last
-        await asyncio.sleep(backoff(attempt, len(addresses)))
-    raise AssertionError("no addresses given")
-
-
-async def until_home(address: Address, session: str, cluster: str | None, credentials: Credentials = PLAIN) -> None:
-    """Wait until a session's own node answers again, which it does only while it reaches a majority."""
-    while True:
-        await asyncio.sleep(HOME_S)
-        if await _hello(address, session, cluster, credentials) is not None:
-            return
-
-
-async def _hello(address: Address, session: str, cluster: str | None, credentials: Credentials) -> int | None:
-    try:
-        async with asyncio.timeout(CONNECT_S):
-            reader, writer = await asyncio.open_connection(address.host, address.port, ssl=credentials.tls)
-            try:
-                credentials.check(writer)
-                writer.write(hello_request(session, cluster, credentials.token))
-                reply = json.loads(await reader.readline())
-            finally:
-                writer.close()
-    except ssl.SSLCertVerificationError:
-        why = f"the node at {address} has the certificate of another authority; get new credentials with `votesync access`"
-        raise ClientProtocolError("wrong_authority", why) from None
-    except (OSError, TimeoutError, ValueError):
-        return None
-    if isinstance(reply, dict) and reply.get("code") in NOT_LET_IN:
-        raise ClientProtocolError(str(reply["code"]), str(reply.get("error")))
-    last = reply.get("last_seq") if isinstance(reply, dict) else None
-    return last if isinstance(last, int) else None
+    assert addresses, "no addresses given"
+    query = Session(session, None, silence_s=CONNECT_S)
+    query.set_cluster([*enumerate(addresses)], cluster, credentials.token)
+    return await _LastSeqQuery(query, credentials).ask()

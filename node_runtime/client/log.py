@@ -7,30 +7,32 @@ not be) or `Unknown` (nobody can know yet). A `Log` may be used by many threads;
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
-import secrets
+import sys
 import time
 import weakref
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from functools import lru_cache
-from typing import Any, cast
+from functools import lru_cache, partial
+from typing import Any
 
 from node_runtime.client import background
-from node_runtime.client.client import Ack, Client, OutcomeUnknownError
+from node_runtime.client.background import Callbacks, exit_hooks
+from node_runtime.client.blocking import BlockingDriver, PerProcess
+from node_runtime.client.calls import Append, AwaitCalls, Call, Closed, Flush
+from node_runtime.client.credentials import AccessError
 from node_runtime.client.entries import Entry, EntryReader, moment
-from node_runtime.client.link import ask_last_seq
-from node_runtime.client.places import ClusterPlace, Locator, Where
-from node_runtime.client.writer import SessionWriter
-from node_runtime.errors import ClientProtocolError, NodeError
-from node_runtime.protocol.blocks import is_session
-from node_runtime.protocol.messages import MAX_SESSION
+from node_runtime.client.link import AsyncDriver, ask_last_seq
+from node_runtime.client.places import ClusterPlace, Locator, NoClusterError, Where
+from node_runtime.client.sockets import query_last_seq
+from node_runtime.client.writer import LOGGER, Settings, Writer
+from node_runtime.errors import NodeError
 
 TIMEOUT = 30.0  # seconds
+_NO_LIMIT = 365 * 86400.0  # for `timeout=None`
 LOOK = 0.05  # seconds between two looks at a file that is followed
 _AT_ONCE = 1000  # entries that are read before other tasks get a turn
-
-_Posted = tuple[str, int, asyncio.Future[Ack]]  # text, time, answer
 
 
 class NotWritten(NodeError):
@@ -63,7 +65,7 @@ def open(where: Where = None, *, session: str | None = None, timeout: float = TI
     Raises: NoClusterError, AccessError; ValueError for a name that no session can have.
     """
     log = Log(where, session=session, timeout=timeout, history=history)
-    log._log.locator.place()
+    log._settings.locator.place()
     return log
 
 
@@ -74,48 +76,109 @@ def open_async(where: Where = None, *, session: str | None = None, timeout: floa
     return log
 
 
+class _AsyncWriter(AsyncDriver):
+    """Drives a writer in one event loop of one process."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.writer = Writer(settings)
+        super().__init__(self.writer.session, self.writer.credentials)
+        self.loop = asyncio.get_running_loop()
+        self.pid = os.getpid()
+        self.posts: set[asyncio.Task[Entry]] = set()
+        self.session_name = ""  # outlives the event loop
+
+    async def run(self, call: Call) -> None:
+        """Make a call, and return when it is done."""
+        done = self.loop.create_future()
+        call.on_done = lambda _: None if done.done() else done.set_result(None)
+        self.writer.inbox.append(call)
+        if self._task is None:
+            self._start()
+        self._pump_soon()
+        try:
+            await done
+        finally:
+            call.is_abandoned = True
+
+    async def close(self) -> None:
+        """End the unfinished calls and the session."""
+        self.session_name = ""
+        await self._stop_and_wait()
+
+    def close_soon(self) -> None:
+        """End a session that nobody has closed: from any thread, in a forked process, or after its event loop has ended."""
+        if self.pid != os.getpid():
+            return
+        with contextlib.suppress(RuntimeError):  # the loop is closed, and the connection with it
+            self.loop.call_soon_threadsafe(self._stop)
+
+    def _stop(self) -> None:
+        self.writer.abort(Closed("the log was closed"))
+        super()._stop()
+
+    def _advance(self, now: float) -> None:
+        writer = self.writer
+        writer.advance(now)
+        self._session = writer.session
+        self._credentials = writer.credentials
+        self.session_name = writer.session.name
+        while writer.notes:
+            LOGGER.log(*writer.notes.popleft())
+
+    def _outgoing(self, now: float) -> bytes:
+        return self.writer.outgoing(now)
+
+    def _wake_at(self, now: float) -> float:
+        return self.writer.wake_at(now)
+
+    def _fail(self, error: Exception) -> None:
+        self.writer.abort(NodeError(f"the client stopped: {error!r}"))
+        self._stop()
+
+
 class AsyncLog:
     """A log for one event loop at a time; see `open`."""
 
     def __init__(
         self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
     ) -> None:
-        if session and not is_session(session):
-            raise ValueError(f"session {session!r}: must be 1 to {MAX_SESSION} letters, digits or _ . : -")
-        self.timeout = timeout
+        self.timeout = _NO_LIMIT if timeout is None else timeout
         self.locator = Locator(where)
-        self._named, self._keeps_history = session, history
-        self._opener = self._user = os.getpid()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._writer: SessionWriter | None = None
-        self._parting: weakref.finalize[[], AsyncLog] | None = None  # ends the writer if the program forgets this log
-        self._turn = asyncio.Lock()  # calls hand over their messages in the order in which they began
-        self._posts: set[asyncio.Task[Entry]] = set()
+        self._settings = Settings(self.locator, session, history)
+        self._current: _AsyncWriter | None = None
+        self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
 
-    def _move_in(self) -> None:
-        """The connection and the numbers of another process, or of an event loop that has ended, are not ours."""
-        loop, pid = asyncio.get_running_loop(), os.getpid()
-        if loop is self._loop and pid == self._user:
-            return
-        if pid == self._user and self._loop is not None and self._loop.is_running():
-            raise RuntimeError("this log is in use by another event loop; open one for each, or share that of `votesync.open`")
-        if self._parting is not None:
-            self._parting()
-        self._loop, self._user, self._writer, self._turn, self._posts = loop, pid, None, asyncio.Lock(), set()
+    def _driver(self) -> _AsyncWriter:
+        """Return the driver for this process and event loop. That of another one has a connection that cannot be used here."""
+        driver = self._current
+        if driver is not None and driver.pid == os.getpid():
+            if driver.loop is asyncio.get_running_loop():
+                return driver
+            if driver.loop.is_running():
+                raise RuntimeError(
+                    "this log is in use by another event loop; open one for each, or share that of `votesync.open`"
+                )
+        if self._finalizer is not None:
+            self._finalizer()
+        self._current = _AsyncWriter(self._settings)
+        self._finalizer = weakref.finalize(self, self._current.close_soon)
+        self._finalizer.atexit = False  # other threads may still append
+        return self._current
 
     @property
     def session(self) -> str:
         """The name under which this program writes now; empty before its first message."""
-        return self._writer.session if self._writer is not None and self._user == os.getpid() else ""
+        driver = self._current
+        return driver.session_name if driver is not None and driver.pid == os.getpid() else ""
 
     async def __aenter__(self) -> AsyncLog:
         return self
 
     async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
-        self._move_in()
+        posts = self._driver().posts
         try:
-            if failure is None and self._posts:
-                await asyncio.wait(self._posts)
+            if failure is None and posts:
+                await asyncio.wait(posts)
         finally:
             await self.close()
 
@@ -131,43 +194,20 @@ class AsyncLog:
 
         Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
-        self._move_in()
-        batch, posted = _listed(texts), list[_Posted]()
-        writer: SessionWriter | None = None
-        try:
-            async with asyncio.timeout(self.timeout if timeout is None else timeout):
-                async with self._turn:
-                    writer = await self.writer()
-                    error: Exception | None = await _post(writer, batch, posted)
-                if posted:
-                    await asyncio.shield(posted[-1][2])  # answers come in order
-        except (TimeoutError, ClientProtocolError, OutcomeUnknownError) as cause:
-            error = cause
-        entries = _entries(posted, writer.session) if writer is not None else []
-        if len(entries) == len(batch):
-            return entries
-        failure = _failure(writer or self._writer, [answer for _, _, answer in posted[len(entries) :]], error)
-        failure.written = entries
-        raise failure
+        call = _append_call(texts, self.timeout if timeout is None else timeout)
+        await self._driver().run(call)
+        return _entries_of(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
         """Append a message without waiting: the task has its entry, or the error of `append`."""
+        posts = self._driver().posts
         task = asyncio.create_task(self.append(text, timeout=timeout))
-        self._watch(task)
+        posts.add(task)
+        task.add_done_callback(posts.discard)
         return task
 
-    def _watch(self, post: asyncio.Task[Entry]) -> None:
-        self._move_in()
-        self._posts.add(post)
-        post.add_done_callback(self._posts.discard)
-
-    async def _append_posted(self, text: str, timeout: float | None) -> Entry:
-        """`post` for another thread, which has made the task."""
-        self._watch(cast("asyncio.Task[Entry]", asyncio.current_task()))
-        return await self.append(text, timeout=timeout)
-
     async def is_written(self, error: Unknown) -> bool:
-        """Whether a message whose fate was unknown is in the file by now. A no may still become a yes.
+        """Return whether a message whose outcome was unknown is in the file by now. A no may still become a yes.
 
         Raises: TimeoutError if no node can say.
         """
@@ -196,42 +236,72 @@ class AsyncLog:
 
         Raises: TimeoutError.
         """
-        self._move_in()
-        async with asyncio.timeout(self.timeout if timeout is None else timeout):
-            if self._posts:
-                await asyncio.wait(self._posts)
-            if self._writer is not None:
-                await self._writer.drain()
+        driver = self._driver()
+        seconds = self.timeout if timeout is None else timeout
+        call = Flush(time.monotonic() + seconds)
+        if driver.posts:
+            async with asyncio.timeout(seconds):
+                await asyncio.wait(driver.posts)
+        if driver.writer.is_busy:
+            await driver.run(call)
+        if call.error is not None:
+            raise call.error
 
     async def close(self) -> None:
         """End, and cancel unfinished posts. What is on its way may be written or not."""
-        self._move_in()
-        for post in self._posts:
+        driver = self._driver()
+        for post in driver.posts:
             post.cancel()
-        await self._end_session()
+        await driver.close()
 
-    async def _end_session(self) -> None:
-        writer, self._writer = self._writer, None
-        if writer is not None and self._parting is not None:
-            self._parting.detach()
-            await writer.close()
 
-    async def writer(self) -> SessionWriter:
-        """The current session, for one caller at a time. One that is broken, or whose history is long, is replaced."""
-        self._move_in()
-        if self.locator.known is None:
-            await asyncio.to_thread(self.locator.place)
-        writer = self._writer
-        if writer is not None and (writer.is_broken or writer.has_long_history):
-            if not writer.is_broken:
-                await writer.drain()
-            await self._end_session()
-        if self._writer is None:
-            writer = SessionWriter(self.locator, _session_here(self._named, self._opener), keeps_history=self._keeps_history)
-            await writer.start()
-            self._writer, self._parting = writer, weakref.finalize(self, writer.let_go)
-            self._parting.atexit = False  # other threads may still append
-        return self._writer
+class _Post(Future[Entry]):
+    """The future of `Log.post`. Its callbacks do not run in the worker, so they may use the log and take their time."""
+
+    def __init__(self, callbacks: Callbacks) -> None:
+        super().__init__()
+        self._callback_thread = callbacks
+
+    def cancel(self) -> bool:
+        """Do nothing: True would say that the message is not written, which nobody knows."""
+        return self.cancelled()
+
+    def add_done_callback(self, fn: Callable[[Future[Entry]], object]) -> None:
+        if self.done():
+            super().add_done_callback(fn)
+        else:
+            super().add_done_callback(lambda future: self._callback_thread.put(partial(fn, future)))
+
+    def settle(self, call: Append) -> None:
+        """Take the result of a finished call."""
+        if isinstance(call.error, Closed):
+            super().cancel()
+            self.set_running_or_notify_cancel()
+            return
+        try:
+            self.set_result(_entries_of(call)[0])
+        except Exception as error:  # noqa: BLE001 - the future passes it on
+            self.set_exception(error)
+
+
+class _BlockingWriter(BlockingDriver):
+    """The driver of a `Log` in one process, with its unfinished posts."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings)
+        self.posts: dict[_Post, Log] = {}  # a post keeps its log open
+        self._reported: weakref.WeakSet[_Post] = weakref.WeakSet()
+
+    def finish(self) -> None:
+        """Wait for the posts at the end of the program, and report those that are not acknowledged."""
+        posts = [post for post in self.posts.copy() if post not in self._reported]
+        if posts:
+            self.drain()
+            self._reported.update(posts)
+        left = sum(not post.cancelled() and (not post.done() or post.exception() is not None) for post in posts)
+        if left:
+            sys.stderr.write(f"votesync: {left} posted message{'s' * (left != 1)} may be lost: no acknowledgement came.\n")
+        self.callbacks.wait(background.AT_EXIT)
 
 
 class Log:
@@ -240,58 +310,95 @@ class Log:
     def __init__(
         self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
     ) -> None:
-        self._log = AsyncLog(where, session=session, timeout=timeout, history=history)
-        self._key = secrets.token_hex(8)
+        self._settings = Settings(Locator(where), session, history)
+        self._timeout = _NO_LIMIT if timeout is None else timeout
+        self._drivers: PerProcess[_BlockingWriter] = PerProcess()
+        self._key = os.urandom(8).hex()
         _logs[self._key] = self
 
     def __reduce__(self) -> tuple[Any, ...]:
-        log = self._log
-        return _received, (self._key, log._opener, log.locator.where, log._named, log.timeout, log._keeps_history)
+        settings = self._settings
+        where = settings.locator.where
+        return _received, (self._key, settings.opener, where, settings.session, self._timeout, settings.keeps_history)
+
+    def _new_driver(self) -> _BlockingWriter:
+        driver = self._drivers.create(partial(_BlockingWriter, self._settings))
+        finalizer = weakref.finalize(self, driver.close_soon)
+        finalizer.atexit = False  # other threads may still append
+        exit_hooks.add(driver, order=0)
+        return driver
 
     @property
     def session(self) -> str:
         """The name under which this program writes now; empty before its first message."""
-        return self._log.session
+        driver = self._drivers.get()
+        return "" if driver is None else driver.writer.session.name
 
     def __enter__(self) -> Log:
         return self
 
     def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
-        if background.has_begun():
-            background.do(self._log.__aexit__(failure))
-            background.await_callbacks(self._log.timeout)
+        driver = self._drivers.get()
+        if driver is None:
+            return
+        try:
+            if failure is None and driver.posts and not driver.is_interrupted:
+                driver.run(AwaitCalls())  # each post has its own timeout
+        finally:
+            driver.close()
+        driver.callbacks.wait(self._timeout)
 
     def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
 
         Raises: NotWritten, Unknown.
         """
-        return background.do(self._log.append(text, timeout=timeout))
+        return self.append_all([text], timeout=timeout)[0]
 
     def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
         """Append messages in this order; they are on their way together, which is much faster than one by one.
 
         Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
-        return background.do(self._log.append_all(_listed(texts), timeout=timeout))
+        call = _append_call(texts, self._timeout if timeout is None else timeout)
+        driver = self._drivers.get() or self._new_driver()
+        if driver.is_interrupted:
+            # A signal handler cannot wait for the code that it has interrupted, so it gets a session of its own.
+            spare = BlockingDriver(Settings(self._settings.locator, None, self._settings.keeps_history))
+            with contextlib.closing(spare):
+                spare.run(call)
+        else:
+            driver.run(call)
+        return _entries_of(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
         """Append a message without waiting: the future has its entry, or the error of `append`."""
-        return background.post(self._log._append_posted(text, timeout))
+        driver = self._drivers.get() or self._new_driver()
+        post = _Post(driver.callbacks)
+        try:
+            call = _append_call([text], self._timeout if timeout is None else timeout)
+        except TypeError as error:
+            post.set_exception(error)
+            return post
+        call.on_done = partial(_settle_post, driver.posts, post)
+        driver.posts[post] = self
+        if not driver.submit(call):
+            driver.finish()
+        return post
 
     def is_written(self, error: Unknown) -> bool:
-        """Whether a message whose fate was unknown is in the file by now. A no may still become a yes.
+        """Return whether a message whose outcome was unknown is in the file by now. A no may still become a yes.
 
         Raises: TimeoutError if no node can say.
         """
-        return background.do(self._log.is_written(error))
+        return query_last_seq(self._settings.locator.place(), error.session, self._timeout) >= error.seq
 
     def read(self, *, follow: bool = False) -> Iterator[Entry]:
         """Everybody's entries, in the one order; with `follow`, also those to come.
 
         Raises: FileNotFoundError if the file is on another machine.
         """
-        reader = _reader(self._log.locator.place())
+        reader = _reader(self._settings.locator.place())
         while True:
             yield from reader.news()
             if not follow:
@@ -303,13 +410,25 @@ class Log:
 
         Raises: TimeoutError.
         """
-        background.do(self._log.flush(timeout=timeout))
-        background.await_callbacks(self._log.timeout if timeout is None else timeout)
+        driver = self._drivers.get()
+        if driver is None:
+            return
+        if driver.is_interrupted:
+            if driver.posts:
+                raise TimeoutError("cannot wait for posts in a signal handler that has interrupted this log")
+            return
+        call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
+        if driver.writer.is_busy or driver.posts:
+            driver.run(call)
+        if call.error is not None:
+            raise call.error
+        driver.callbacks.wait(call.deadline - time.monotonic())
 
     def close(self) -> None:
         """End, and cancel unfinished posts. What is on its way may be written or not; call `flush` first."""
-        if background.has_begun():
-            background.do(self._log.close())
+        driver = self._drivers.get()
+        if driver is not None:
+            driver.close()
 
 
 _logs: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()
@@ -317,65 +436,55 @@ _logs: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()
 
 @lru_cache(maxsize=64)
 def _received(key: str, opener: int, where: str, session: str | None, timeout: float, history: bool) -> Log:
-    """A log that was pickled. A worker gets the same one with each task, and so writes in one session."""
+    """Return a log that was pickled. A worker gets the same one with each task, and so writes in one session."""
     log = _logs.get(key) or Log(where, session=session, timeout=timeout, history=history)
-    log._key, log._log._opener = key, opener
+    log._key = key
+    log._settings.opener = opener
     return log
 
 
-def _session_here(named: str | None, opener: int) -> str | None:
-    """Only the process that opened a log writes under the very name."""
-    return named if not named or opener == os.getpid() else f"{named}.{os.getpid()}"[-MAX_SESSION:]
-
-
-def _listed(texts: Iterable[str]) -> list[str]:
-    """The messages of a batch; a generator runs in its caller's thread."""
+def _append_call(texts: Iterable[str], timeout: float) -> Append:
+    """Make the call for a batch. A generator runs here, in its caller's thread and before the time counts."""
     if isinstance(texts, str):
         raise TypeError("append_all takes several messages; append takes one")
     batch = list(texts)
     for text in batch:
         if not isinstance(text, str):
             raise TypeError(f"a message is a str, not {type(text).__name__}")
-    return batch
+    return Append(batch, time.time_ns() // 1000, time.monotonic() + timeout)
 
 
-async def _post(client: Client, texts: list[str], posted: list[_Posted]) -> ClientProtocolError | None:
-    """Send messages up to the first one that can never be taken; returns what is wrong with it."""
-    for text in texts:
-        stamp, future = time.time_ns() // 1000, asyncio.get_running_loop().create_future()
-        try:
-            await client.post(text, stamp, future)
-        except ClientProtocolError as error:
-            return error
-        posted.append((text, stamp, future))
-    return None
+def _settle_post(posts: dict[_Post, Log], post: _Post, call: Call) -> None:
+    assert isinstance(call, Append)
+    post.settle(call)
+    del posts[post]
 
 
-def _entries(posted: list[_Posted], session: str) -> list[Entry]:
-    """The messages that are acknowledged."""
+def _entries_of(call: Append) -> list[Entry]:
+    """Return the entries of a finished call.
+
+    Raises: NotWritten or Unknown for the first message that is not acknowledged; NoClusterError, AccessError.
+    """
     entries = []
-    for text, stamp, answer in posted:
-        if not answer.done() or answer.exception() is not None:
+    sent_at = moment(call.stamp)
+    for message in call.messages:
+        if message.node is None:
             break
-        ack = answer.result()
-        entries.append(Entry(text, session, moment(stamp), ack.node, ack.offset, ack.round, ack.seq))
-    return entries
-
-
-def _failure(client: Client | None, unanswered: list[asyncio.Future[Ack]], cause: Exception | None) -> NotWritten | Unknown:
-    """What is known of the first message without an acknowledgement. What no node has got yet is taken back."""
-    if not isinstance(cause, TimeoutError):
-        why = str(cause)
-    elif client is not None and client.turned_away is not None:
-        why = client.turned_away[1]
+        entries.append(Entry(message.text, call.session, sent_at, message.node, message.offset, message.round, message.seq))
+    if len(entries) == len(call.messages) and call.fault is None:
+        return entries
+    if isinstance(call.error, NoClusterError | AccessError):
+        raise call.error
+    failure: NotWritten | Unknown
+    if len(entries) == len(call.messages):
+        failure = NotWritten(f"Not written: {call.fault}.")
+    elif message.seq and not message.is_refused:
+        text = f"Message {message.seq} of {call.session} may or may not be written: {call.error}."
+        failure = Unknown(text, call.session, message.seq)
     else:
-        why = "the nodes have no majority, or are busy" if client is not None and client.is_connected else "no node answers"
-    if client is not None and unanswered:
-        for answer in reversed(unanswered):
-            client.withdraw(answer)
-        if (seq := client.seq_of(unanswered[0])) is not None:
-            return Unknown(f"Message {seq} of {client.session} may or may not be written: {why}.", client.session, seq)
-    return NotWritten(f"Not written: {why}.")
+        failure = NotWritten(f"Not written: {call.error}.")
+    failure.written = entries
+    raise failure
 
 
 def _reader(place: ClusterPlace) -> EntryReader:

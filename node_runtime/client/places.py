@@ -99,10 +99,23 @@ def _of_processes(path: Path) -> ClusterPlace | None:
     return ClusterPlace(access, Path(*shared) / "output.txt", Path(*shared) / "history")
 
 
+def _python() -> str:
+    """Return the interpreter of this program. Where Python is embedded, as in uWSGI, `sys.executable` is the server."""
+    if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
+        return sys.executable
+    version = f"{sys.version_info.major}.{sys.version_info.minor}"
+    for prefix in (sys.prefix, sys.base_prefix):
+        for name in (f"bin/python{version}", "bin/python3", "Scripts/python.exe", "python.exe"):
+            if Path(prefix, name).is_file():
+                return str(Path(prefix, name))
+    raise NoClusterError(f"There is no Python in {sys.prefix} to look for the cluster with. Name a file of `votesync access`.")
+
+
 def _of_project(path: Path) -> ClusterPlace:
     """Ask the command line, which knows what runs the cluster, and where."""
     own = ["--file", str(path)] if path.is_file() else []
-    command = [sys.executable, "-m", "votesync_cli", *own, "access", "--here", "--json"]
+    # With -P, a file of the project such as `secrets.py` does not take the place of a standard module.
+    command = [_python(), "-P", "-m", "votesync_cli", *own, "access", "--here", "--json"]
     code = str(Path(__file__).resolve().parents[2])
     try:
         process = subprocess.run(

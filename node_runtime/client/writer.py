@@ -1,141 +1,333 @@
-"""One session of a program that writes a log: a client that follows its cluster, and the history that `verify` reads."""
+"""What `Log`, `AsyncLog` and `LogHandler` share: a queue of calls, the session that serves them, and its history.
+
+The writer replaces a session that has ended or whose history is long, and looks for its cluster again when no node answers. It
+opens no connection and never waits: a driver does both.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import heapq
 import logging
+import math
 import os
 import re
-import secrets
 import sys
 import time
 from collections import deque
 from pathlib import Path
-from typing import Any
 
-from node_runtime.client.background import inherited, log_record
-from node_runtime.client.client import Client
+from node_runtime.client.background import JOB_POLL_S, Job
+from node_runtime.client.calls import AwaitCalls, Call, Close, Closed, CloseLater, Flush
+from node_runtime.client.credentials import PLAIN
 from node_runtime.client.history import History
-from node_runtime.client.link import Link
 from node_runtime.client.places import Locator
+from node_runtime.client.session import Left, Linked, Session
+from node_runtime.protocol.blocks import is_session
+from node_runtime.protocol.messages import MAX_SESSION
+
+LOGGER = logging.getLogger("votesync.log")
 
 WINDOW = 1024  # messages in flight
 MOST_BYTES = 64 * 1024 * 1024  # of the finished histories of one program; one that is being written may have a quarter
 IN_USE_S = 600.0  # an unfinished history is left alone for so long after its last line
-SEARCH_S = (1.0, 16.0)  # between two searches for a cluster that does not answer: at first, and at most
+FIRST_SEARCH_S = 1.0  # without a node, until the cluster is looked up again; it doubles with each search
+MAX_SEARCH_S = 8.0
 
 
-class SessionWriter(Client):
-    """A client that outlives `votesync down` and `up`. Without a `session`, it makes up a new one."""
+class Settings:
+    """The arguments of `votesync.open` that every process of a log shares."""
 
-    def __init__(self, locator: Locator, session: str | None, *, keeps_history: bool) -> None:
-        name = session or f"{_program()}-{secrets.token_hex(4)}"
-        super().__init__([], name, window=WINDOW, last_seq=None if session else 0)
-        self._locator = locator
-        self._keeps_history = keeps_history
-        self._pid, self._loop = os.getpid(), asyncio.get_running_loop()
-        # The histories that share a budget: of all runs of this program, or of all forks of a named session.
-        self._family = re.sub(r"\.\d+$", "", session) + ".[0-9]*.jsonl" if session else f"{_program()}-????????.jsonl"
-        self._aim()
+    def __init__(self, locator: Locator, session: str | None, keeps_history: bool) -> None:
+        if session and not is_session(session):
+            raise ValueError(f"session {session!r}: must be 1 to {MAX_SESSION} letters, digits or _ . : -")
+        self.locator = locator
+        self.session = session
+        self.keeps_history = keeps_history
+        self.opener = os.getpid()
+
+    def session_name(self) -> str:
+        """Return the name for a new session. Only the process that opened the log writes under the given name itself."""
+        if not self.session:
+            return f"{_program_name()}-{os.urandom(4).hex()}"
+        if self.opener == os.getpid():
+            return self.session
+        return f"{self.session}.{os.getpid()}"[-MAX_SESSION:]
+
+    def history_pattern(self) -> str:
+        """Return the pattern of the histories that share a budget: all runs of this program, or all forks of a session."""
+        if self.session:
+            return re.sub(r"\.\d+$", "", self.session) + ".[0-9]*.jsonl"
+        return f"{_program_name()}-????????.jsonl"
+
+
+class Writer:
+    """Serves calls in their order. Any thread may append to `inbox`; all else is for one thread at a time."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.inbox: deque[Call] = deque()
+        self.session = Session("", 0)  # has no name until a call needs it
+        self.credentials = PLAIN
+        self.notes: deque[tuple[int, str]] = deque()  # level and text of log records, for the driver to take
+        self._settings = settings
+        self._locator = settings.locator
+        self._waiting: deque[Call] = deque()
+        self._running: deque[Call] = deque()  # their messages are in the session
+        self._deadlines: list[tuple[float, int, Call]] = []  # a heap
+        self._history: History | None = None
+        self._has_linked = False  # this session
+        self._flushed_acks = 0
+        self._search: Job[object] | None = None
+        self._search_at = math.inf
+        self._search_pause = FIRST_SEARCH_S
 
     @property
-    def is_broken(self) -> bool:
-        """Whether it has stopped for good, for example because a node refused it."""
-        return self._broken is not None
+    def is_busy(self) -> bool:
+        """Whether calls or messages are unfinished."""
+        # A call enters the next queue before it leaves the last, so another thread that looks in this order cannot miss it.
+        if self.inbox or self._waiting or self._running:
+            return True
+        return bool(self.session.pending) and self.session.error is None
 
-    @property
-    def has_long_history(self) -> bool:
-        """Whether a new writer should take over, with a new history."""
-        return self._history is not None and self._history.size >= MOST_BYTES // 4
+    def wake_at(self, now: float) -> float:
+        """Return when `advance` has to be called at the latest."""
+        wake_at = self.session.failover.wake_at
+        if self._deadlines:
+            wake_at = min(wake_at, self._deadlines[0][0])
+        if self._search is not None:
+            return min(wake_at, now + JOB_POLL_S)
+        if self._search_at < wake_at and self._has_messages():
+            return self._search_at
+        return wake_at
 
-    async def start(self) -> None:
-        """Begin the session; one that was named may have been used before, so the nodes are asked for its last number."""
-        while not self._tasks:
-            try:
-                async with asyncio.timeout(SEARCH_S[1]):
-                    await super().start()
-            except TimeoutError:
-                await self._search()
-        self._begin_history(self.last_seq + 1)
-        self._tasks.append(asyncio.create_task(self._follow_cluster()))
-        self._tasks[-1].add_done_callback(self._task_ended)
+    def advance(self, now: float) -> None:
+        """Finish the calls that are answered or late, and begin those that can begin."""
+        if self.session.events:
+            self._handle_events()
+        if self._running or self.session.acked != self._flushed_acks:
+            self._finish_answered()
+        while self.inbox:
+            self._enqueue(self.inbox[0], now)
+            self.inbox.popleft()
+        if self._deadlines:
+            self._expire(now)
+        if self._search is not None or not self.session.is_ready:
+            self._follow_cluster(now)
+        while self._waiting and self._begin(self._waiting[0]):
+            self._waiting.popleft()
+        self.session.advance(now)
 
-    def let_go(self) -> None:
-        """End a session that nobody has closed: from any thread, in a forked process, or after its event loop has ended."""
-        if self._pid != os.getpid():
-            inherited.append(self)
-            return
-        try:
-            self._loop.call_soon_threadsafe(self.stop)
-        except RuntimeError:  # the loop is closed, and the connection with it
-            self._end_history()
-
-    def _end_history(self) -> int:
-        unknown = super()._end_history()
-        if self._history is not None:
-            self._history.done(self.acked, unknown, 0, complete=not unknown)
-            self._history.close()
-            self._history = None
-        return unknown
-
-    def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """The history has an acknowledgement before the program, which may end at once."""
-        super().heard(link, reply)
-        if self._history is not None:
+    def outgoing(self, now: float) -> bytes:
+        """Return the next requests, which are in the history by then."""
+        data = self.session.outgoing(now)
+        if data and self._history is not None:
             self._history.flush()
+        return data
 
-    def linked(self, link: Link, last_seq: int = 0) -> None:
-        """A log that lacks acknowledged messages is another one (`up --fresh`, a backup): go on where it ends."""
-        missing = self.last_seq - self.pending - last_seq
-        if missing > 0 and not self.is_broken:
-            log_record(
-                logging.WARNING, "the log was replaced: %d acknowledged messages of %s are not in it", missing, self.session
-            )
-            self._unsent = deque(item._replace(seq=item.seq - missing) for item in (*self._sent, *self._unsent))
-            self._sent.clear()
-            self._last_seq, self._invoked = self.last_seq - missing, last_seq
-            self._begin_history(last_seq + 1)
-        super().linked(link, last_seq)
+    def close(self, error: Exception) -> None:
+        """End all calls that have left the inbox with this error, and end the session."""
+        self._finish_answered()
+        calls = [*self._running, *self._waiting]
+        self._running.clear()
+        self._waiting.clear()
+        self._deadlines.clear()
+        self._end_session()
+        for call in calls:
+            call.finish(error)
 
-    def _aim(self) -> None:
-        """Use the nodes of the cluster's current place; sessions spread over them."""
-        access = self._locator.place().access
-        own = int.from_bytes(self.session.encode(), "big") % len(access.nodes)
-        self._nodes = [*access.nodes[own:], *access.nodes[:own]]
-        self._cluster, self._credentials = access.cluster, access.credentials
+    def abort(self, error: Exception) -> None:
+        """`close`, and end the calls in the inbox too."""
+        self.close(error)
+        while self.inbox:
+            self.inbox.popleft().finish(error)
 
-    async def _search(self) -> None:
-        await asyncio.to_thread(self._locator.refresh)
-        self._aim()
+    def explain_delay(self) -> str:
+        """Return why a call is not answered yet."""
+        if self.session.turned_away is not None:
+            return self.session.turned_away[1]
+        if self.session.is_ready:
+            return "the nodes have no majority, or are busy"
+        return "no node answers"
 
-    async def _follow_cluster(self) -> None:
-        """While messages wait and no node answers, look whether the cluster has other addresses now."""
-        pause = SEARCH_S[0]
-        while True:
-            last_post = self._time
-            await asyncio.sleep(pause)
-            if self.is_connected:
-                pause = SEARCH_S[0]
-            elif self.pending or self._time != last_post:  # a call that has timed out meanwhile counts, too
-                await self._search()
-                pause = min(2 * pause, SEARCH_S[1])
+    # --- calls ---
 
-    def _begin_history(self, first: int) -> None:
-        if self._history is not None:
-            self._history.close()
-        self._history, directory = None, self._locator.place().history
-        if not self._keeps_history or directory is None:
+    def _enqueue(self, call: Call, now: float) -> None:
+        if type(call) is Close:
+            self.close(Closed("the log was closed"))
+            call.finish()
             return
-        path = directory / f"{self.session}.jsonl"
+        self._waiting.append(call)
+        if call.deadline != math.inf:
+            heapq.heappush(self._deadlines, (call.deadline, id(call), call))
+            if self._locator.known is None:
+                self._search_at = now
+
+    def _begin(self, call: Call) -> bool:
+        """Begin the first waiting call; return False if it has to wait longer."""
+        if call.is_done or call.session:  # a KeyboardInterrupt may have left a call in the queue that has begun
+            return True
+        session = self.session
+        if not call.messages:
+            return self._finish_empty(call)
+        if len(session.pending) >= WINDOW and session.error is None:
+            return False
+        has_long_history = self._history is not None and self._history.size >= MOST_BYTES // 4
+        if has_long_history and session.pending and session.error is None:
+            return False
+        if has_long_history or session.error is not None or not session.name:
+            if self._locator.known is None:
+                return False
+            self._start_session()
+        # In this order: a caller that gives up sets `is_abandoned`, and then looks at `session`.
+        call.session = self.session.name
+        if call.is_abandoned:
+            call.finish(Closed("the call was cancelled"))
+        else:
+            self._running.append(call)
+            self.session.add(call.messages)
+        return True
+
+    def _finish_empty(self, call: Call) -> bool:
+        """Finish a call without messages; return False if it has to wait longer."""
+        if isinstance(call, AwaitCalls) and self._running:
+            return False
+        if type(call) is CloseLater:
+            self._end_session()
+        if type(call) is not Flush or not self.session.pending:
+            call.finish()
+        elif self.session.error is not None:
+            call.finish(self.session.error)
+        return call.is_done
+
+    def _finish_answered(self) -> None:
+        session = self.session
+        if session.acked != self._flushed_acks:
+            self._flushed_acks = session.acked
+            if self._history is not None:
+                self._history.flush()  # before the program hears of the acknowledgement, because it may end at once
+        while self._running:
+            call = self._running[0]
+            if call.is_done or call.messages[-1].node is not None:
+                call.finish()
+            elif session.error is not None:
+                session.withdraw(call.messages)
+                call.finish(session.error)
+            else:
+                return
+            self._running.popleft()
+
+    def _expire(self, now: float) -> None:
+        """End the calls whose time is over. Their messages are withdrawn unless a node may have them."""
+        while self._deadlines:
+            deadline, _, call = self._deadlines[0]
+            if not call.is_done:
+                if now < deadline:
+                    break
+                if call.session:
+                    self.session.withdraw(call.messages)
+                call.finish(TimeoutError(self.explain_delay()))
+            heapq.heappop(self._deadlines)
+        while self._running and self._running[0].is_done:
+            self._running.popleft()
+
+    # --- sessions ---
+
+    def _start_session(self) -> None:
+        self._end_session()
+        last_seq = None if self._settings.session else 0  # a name that the program chose may have been used before
+        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, renumbers=True)
+        self._use_cluster()
+
+    def _end_session(self) -> None:
+        session = self.session
+        history = self._history
+        self.session = Session("", 0)
+        self._history = None
+        self._has_linked = False
+        self._flushed_acks = 0
+        self._search_at = math.inf
+        if history is not None:
+            unknown = session.record_unknown(time.monotonic())
+            history.done(session.acked, unknown, 0, complete=not unknown)
+            history.close()
+
+    def _handle_events(self) -> None:
+        session = self.session
+        while session.events:
+            event = session.events[0]
+            if isinstance(event, Linked):
+                self._search_at = math.inf
+                self._search_pause = FIRST_SEARCH_S
+                if event.missing:
+                    lost = f"{event.missing} acknowledged messages of {session.name} are not in it"
+                    self.notes.append((logging.WARNING, f"the log was replaced: {lost}"))
+                if event.missing or not self._has_linked:
+                    self._begin_history()
+                self._has_linked = True
+            self.notes.append((logging.INFO, describe_event(session.name, event)))
+            del session.events[0]
+
+    def _begin_history(self) -> None:
+        previous = self._history
+        self._history = self.session.history = None
+        if previous is not None:
+            previous.close()
+        directory = self._locator.place().history
+        if not self._settings.keeps_history or directory is None:
+            return
+        path = directory / f"{self.session.name}.jsonl"
         try:
             if path.exists() and path.stat().st_size >= MOST_BYTES // 4:
                 path.unlink()
-            self._history = _ExpendableHistory(path, self.session)
-            self._history.begin(first, None)
-            make_room(directory, self._family)
+            self._history = self.session.history = _ExpendableHistory(path, self.session.name, self.notes)
+            self._history.begin(self.session.acked_seq + 1, None)
+            make_room(directory, self._settings.history_pattern())
         except OSError as error:
-            log_record(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
+            self.notes.append(_history_warning(error))
+
+    # --- the cluster ---
+
+    def _use_cluster(self) -> None:
+        """Give the session the cluster's current nodes. Its name chooses its own node, so that sessions spread over them."""
+        access = self._locator.place().access
+        own = int.from_bytes(self.session.name.encode(), "big") % len(access.nodes)
+        self.session.set_cluster([*access.nodes[own:], *access.nodes[:own]], access.cluster, access.credentials.token)
+        self.credentials = access.credentials
+
+    def _follow_cluster(self, now: float) -> None:
+        """Look the cluster up while messages wait and no node answers: it may have other addresses now."""
+        if self._search is None:
+            if not self._has_messages():
+                return
+            if self._search_at == math.inf:
+                self._search_at = now if self._locator.known is None else now + self._search_pause
+            if now < self._search_at:
+                return
+            self._search = Job(self._locator.place if self._locator.known is None else self._locator.refresh)
+        if self._search.is_done:
+            error = self._search.error
+            self._search = None
+            self._end_search(error, now)
+
+    def _has_messages(self) -> bool:
+        return bool(self.session.pending) or any(call.messages for call in self._waiting)
+
+    def _end_search(self, error: Exception | None, now: float) -> None:
+        self._search_pause = min(2 * self._search_pause, MAX_SEARCH_S)
+        self._search_at = math.inf if self.session.is_ready else now + self._search_pause
+        if error is not None:
+            for call in self._waiting:
+                if call.deadline != math.inf:  # log records have no deadline: they wait for the cluster
+                    call.finish(error)
+        elif self.session.name:
+            self._use_cluster()
+
+
+def describe_event(session: str, event: Linked | Left) -> str:
+    """Return the text of the log record for an event."""
+    if isinstance(event, Linked):
+        return f"{session} writes through node {event.node}"
+    return f"{session} left node {event.node}"
 
 
 class _ExpendableHistory(History):
@@ -143,6 +335,10 @@ class _ExpendableHistory(History):
 
     patience_s = 0.0
     _is_abandoned = False
+
+    def __init__(self, path: Path, session: str, notes: deque[tuple[int, str]]) -> None:
+        super().__init__(path, session)
+        self._notes = notes
 
     def flush(self) -> None:
         if self._is_abandoned:
@@ -152,13 +348,17 @@ class _ExpendableHistory(History):
             super().flush()
         except OSError as error:
             self._is_abandoned = True
-            log_record(logging.WARNING, "cannot keep a history for `votesync verify`: %s", error)
+            self._notes.append(_history_warning(error))
             with contextlib.suppress(OSError):  # the warning has named the file
                 self._path.unlink()
 
 
-def _program() -> str:
-    """The name of this program, as far as a session can have it."""
+def _history_warning(error: OSError) -> tuple[int, str]:
+    return logging.WARNING, f"cannot keep a history for `votesync verify`: {error}"
+
+
+def _program_name() -> str:
+    """Return the name of this program, as far as a session can have it."""
     name = re.sub(r"[^A-Za-z0-9_]", "", Path(sys.argv[0] if sys.argv else "").stem)[:24]
     return name or "python"
 

@@ -158,7 +158,7 @@ async def test_a_client_gives_its_own_node_time_to_start():
         node.leader = False
         async with Client([node.address, other.address], "c1", last_seq=0) as client:
             pending = asyncio.ensure_future(client.append("a"))
-            await eventually(lambda: client._failures > 1)
+            await eventually(lambda: client._session.failover.failures > 1)
             node.leader = True
             assert (await pending).node == 0
 

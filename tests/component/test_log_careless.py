@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import votesync
-from node_runtime.client import log_handler, writer
+from node_runtime.client import background, writer
 from node_runtime.client.entries import EntryReader
 from node_runtime.protocol.blocks import render_block
 from tests.cli import votesync as votesync_in
@@ -69,7 +69,7 @@ def test_a_logger_whose_name_only_begins_with_votesync_is_written(cluster):
 
 
 def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(log_handler, "AT_EXIT", 0.05)
+    monkeypatch.setattr(background, "AT_EXIT", 0.05)
     handler = votesync.LogHandler(tmp_path / "nowhere")
     logger_with(handler).warning("lost")
     handler.flush()

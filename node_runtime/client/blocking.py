@@ -1,0 +1,277 @@
+"""The blocking driver of a writer, for `Log` and `LogHandler`.
+
+A caller that is alone drives the writer itself, without a thread. A worker thread takes over when nobody waits for a message
+(`post`, log records, a message whose call has timed out) or when calls overlap, and ends when it is no longer needed. Calls
+reach it through the writer's inbox without a lock, so that signal handlers and finalizers can make them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, TypeVar
+
+from node_runtime.client import background
+from node_runtime.client.background import IDLE_S, Callbacks, Worker, exit_hooks
+from node_runtime.client.calls import Call, Close, CloseLater, Flush
+from node_runtime.client.sockets import Sockets, wait
+from node_runtime.client.writer import LOGGER, Settings, Writer
+from node_runtime.errors import NodeError
+
+T = TypeVar("T")
+
+_HANDOVER_S = 0.05  # how long a driving caller may take to notice the worker
+_GRACE_S = 0.5  # after a deadline, until a caller concludes that the driving thread is stuck
+_NO_NODE_S = 1.0  # how long `drain` waits for a cluster that has never accepted a connection
+_GIVEN_UP_S = 5.0  # after a `drain` that failed, no other one waits for so long: a program that ends flushes several times
+
+
+class PerProcess(Generic[T]):
+    """A value that each process makes for itself. It compares process ids, because not every fork runs Python's hooks."""
+
+    def __init__(self) -> None:
+        self._values: dict[int, T] = {}
+
+    def get(self) -> T | None:
+        """Return the value of this process, if it has one."""
+        return self._values.get(os.getpid())
+
+    def create(self, make: Callable[[], T]) -> T:
+        """Make the value of this process. If two threads do that at once, both get the same."""
+        value = self._values.setdefault(os.getpid(), make())
+        for pid in [*self._values]:
+            if pid != os.getpid():  # a descendant may get the id of an ancestor that has ended
+                self._values.pop(pid, None)
+        return value
+
+
+class _Wakeup:
+    """Ends the worker's `wait`. It is closed with its last reference, so never while another thread sends on it."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._pair: tuple[socket.socket, ...] = ()
+        self._pair = socket.socketpair()
+        for end in self._pair:
+            end.setblocking(False)
+        self.descriptor = self._pair[0].fileno()
+        self.is_armed = False
+
+    def set(self) -> None:
+        self.is_armed = False
+        with contextlib.suppress(BlockingIOError):  # it is set already
+            self._pair[1].send(b"\0")
+
+    def clear(self) -> None:
+        with contextlib.suppress(BlockingIOError):  # it is not set
+            self._pair[0].recv(4096)
+
+    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
+        for end in self._pair:
+            if getpid() == self._pid:
+                end.close()
+            else:
+                end.detach()
+
+
+class BlockingDriver:
+    """Drives one writer in one process."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.writer = Writer(settings)
+        self.callbacks = Callbacks()
+        self._locator = settings.locator
+        self._pid = os.getpid()
+        self._sockets = Sockets()
+        self._step_lock = threading.Lock()  # for the writer and the sockets; never held while waiting
+        self._caller_lock = threading.Lock()  # held by the caller that drives
+        self._stepping_caller: int | None = None
+        self._worker = Worker("votesync")
+        self._wakeup: _Wakeup | None = None
+        self._worker_needed_until = 0.0
+        self._given_up_until = 0.0
+        self._failure = ""  # why `drain` gave up
+
+    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
+        if getpid() != self._pid:
+            self._sockets.detach()
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the caller is a signal handler or finalizer that runs in the middle of a step, so that it cannot wait."""
+        return self._stepping_caller is not None and self._stepping_caller == threading.get_ident()
+
+    def run(self, call: Call) -> None:
+        """Make a call, and return when it is done."""
+        try:
+            self.writer.inbox.append(call)
+            self._drive(call)
+            if not call.is_done:
+                self._wait_for_worker(call)
+        finally:
+            call.is_abandoned = True
+            if self.writer.is_busy and not self._worker.is_running():
+                self._wake_worker()  # a message with an unknown outcome goes on being sent
+
+    def submit(self, call: Call) -> bool:
+        """Leave a call to the worker. Return False if the caller has to `drain`, because no worker will finish it."""
+        self.writer.inbox.append(call)
+        self._worker_needed_until = time.monotonic() + IDLE_S
+        return self._wake_worker() and not exit_hooks.have_run
+
+    def close(self) -> None:
+        """End the unfinished calls and the session."""
+        if self.is_interrupted:
+            self.writer.inbox.append(Close())
+        else:
+            self.run(Close(time.monotonic() + background.AT_EXIT))
+
+    def close_soon(self) -> None:
+        """End the session after the unfinished calls, without waiting. For finalizers, which run in any thread or process."""
+        if self._pid != os.getpid():
+            return
+        call = CloseLater()
+        is_busy = self.writer.is_busy
+        self.writer.inbox.append(call)
+        if not is_busy:
+            self._drive(call)
+        if not call.is_done:
+            self._wake_worker()
+
+    def drain(self) -> str | None:
+        """Wait until all messages are acknowledged, for `AT_EXIT` seconds at most. If they are not, return the reason."""
+        if self.is_interrupted or sys.is_finalizing():
+            return "the program cannot wait for the cluster at this point."
+        if time.monotonic() < self._given_up_until and not self.writer.session.is_ready:
+            return self._failure
+        deadline = time.monotonic() + background.AT_EXIT
+        while True:
+            was_located = self._locator.known is not None
+            limit = math.inf if self.writer.session.has_connected else time.monotonic() + _NO_NODE_S
+            call = Flush(min(deadline, limit))
+            self.run(call)
+            if call.error is None:
+                return None
+            if not isinstance(call.error, TimeoutError):
+                return self._give_up(str(call.error))
+            if not was_located:  # the search has a time limit of its own
+                deadline = time.monotonic() + background.AT_EXIT
+            elif time.monotonic() >= deadline or self._is_refused_by_all():
+                return self._give_up(f"{call.error}.")
+
+    def _is_refused_by_all(self) -> bool:
+        session = self.writer.session
+        return not session.has_connected and session.failover.failures >= len(session.failover.nodes) > 0
+
+    def _give_up(self, reason: str) -> str:
+        self._failure = reason
+        self._given_up_until = time.monotonic() + _GIVEN_UP_S
+        return reason
+
+    # --- a step ---
+
+    def _step(self) -> float:
+        """Do all that needs no waiting, and return for how many seconds nothing more is due."""
+        writer = self.writer
+        sockets = self._sockets
+        with self._step_lock:
+            try:
+                # Even before sending: a message must not get an unknown outcome on a connection that is closed already.
+                sockets.receive(writer.session)
+                now = time.monotonic()
+                writer.advance(now)
+                sockets.send(writer.session, writer.credentials, writer.outgoing, now)
+            except BaseException:  # KeyboardInterrupt, or whatever else a signal handler raises
+                sockets.reset(writer.session)
+                raise
+            return max(0.0, min(writer.wake_at(now) - now, sockets.max_wait_s))
+
+    # --- callers ---
+
+    def _drive(self, call: Call) -> None:
+        """Drive the writer in this thread until the call is done, unless another thread does or takes over."""
+        if self._worker.is_running() or not self._caller_lock.acquire(blocking=False):
+            return
+        try:
+            thread_id = threading.get_ident()
+            while not self._worker.is_running():
+                self._stepping_caller = thread_id
+                seconds = self._step()
+                self._stepping_caller = None
+                if call.is_done:
+                    break
+                wait(self._sockets.readers, self._sockets.writers, min(seconds, _HANDOVER_S))
+        finally:
+            self._stepping_caller = None
+            self._caller_lock.release()
+        if self.writer.notes:
+            self._log_notes(LOGGER.log)
+
+    def _wait_for_worker(self, call: Call) -> None:
+        done = threading.Lock()
+        done.acquire()
+        call.on_done = lambda _: done.release()
+        while not call.is_done and not self._wake_worker() and time.monotonic() < call.deadline:
+            done.acquire(timeout=_HANDOVER_S)
+            self._drive(call)
+        if not call.is_done:
+            done.acquire(timeout=max(0.0, min(call.deadline - time.monotonic(), threading.TIMEOUT_MAX)))
+        while not call.is_done and not done.acquire(timeout=_GRACE_S):
+            # The driving thread is stuck, in a signal handler or on a disk. The outcome is certain for a call that has not
+            # begun, and "unknown" is true of a message that has its number.
+            call.is_abandoned = True
+            message = call.first_unacknowledged()
+            if not call.session or message is None or message.seq:
+                call.finish(TimeoutError("another thread of the program blocks the log"))
+
+    def _log_notes(self, log: Callable[[int, str], object]) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                level, text = self.writer.notes.popleft()
+                if level >= LOGGER.getEffectiveLevel():
+                    log(level, text)
+
+    # --- the worker ---
+
+    def _wake_worker(self) -> bool:
+        wakeup = self._wakeup
+        if wakeup is not None and wakeup.is_armed:
+            wakeup.set()
+        return self._worker.start(self._work, lambda: self.writer.is_busy)
+
+    def _work(self) -> None:
+        # A caller that does not hand over in time is in a signal handler, which may be waiting for this thread.
+        if self._caller_lock.acquire(timeout=2 * _HANDOVER_S):
+            self._caller_lock.release()
+        try:
+            self._wakeup = _Wakeup()
+            self._work_until_idle(self._wakeup)
+        except Exception as error:  # noqa: BLE001 - no descriptors left, or a bug; the calls get it (rule 54)
+            with self._step_lock:
+                self.writer.abort(NodeError(f"the client stopped: {error!r}"))
+                self._sockets.reset(self.writer.session)
+        finally:
+            self._wakeup = None
+
+    def _work_until_idle(self, wakeup: _Wakeup) -> None:
+        while True:
+            seconds = self._step()
+            if self.writer.notes:
+                # Not in this thread: `logging` holds its lock while it flushes the handlers that wait for this thread.
+                self._log_notes(lambda level, text: self.callbacks.put(partial(LOGGER.log, level, text)))
+            if not self.writer.is_busy:
+                seconds = min(seconds, self._worker_needed_until - time.monotonic())
+                if time.monotonic() >= self._worker_needed_until or not self.writer.session.name:
+                    return
+            wakeup.is_armed = True
+            if not self.writer.inbox:
+                wait([wakeup.descriptor, *self._sockets.readers], self._sockets.writers, max(0.0, min(seconds, IDLE_S)))
+            wakeup.is_armed = False
+            wakeup.clear()

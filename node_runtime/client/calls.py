@@ -1,0 +1,74 @@
+"""The calls that a program makes on a log, as the writer queues them, and their results. No I/O."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+
+from node_runtime.client.session import Message
+from node_runtime.protocol.blocks import text_fault
+
+
+class Call:
+    """A call that ends by `deadline`, with `error` if it failed. The thread that drives the writer then calls `on_done`."""
+
+    messages: Sequence[Message] = ()
+    is_done = False
+    is_abandoned = False  # the caller no longer waits, so the call must not begin
+    session = ""  # set when the call begins
+    error: Exception | None = None
+    on_done: Callable[[Call], object] | None = None
+
+    def __init__(self, deadline: float = math.inf) -> None:
+        self.deadline = deadline
+
+    def finish(self, error: Exception | None = None) -> None:
+        """End the call, unless it has ended."""
+        if self.is_done:
+            return
+        self.error = error
+        self.is_done = True
+        if self.on_done is not None:
+            self.on_done(self)
+
+    def first_unacknowledged(self) -> Message | None:
+        """Return the first message that is not known to be in the file."""
+        return next((message for message in self.messages if message.node is None), None)
+
+
+class Append(Call):
+    """Appends the texts before the first invalid one; `fault` says what is wrong with that."""
+
+    fault: str | None = None
+
+    def __init__(self, texts: Sequence[str], stamp: int, deadline: float) -> None:
+        self.deadline = deadline
+        self.stamp = stamp
+        messages: list[Message] = []
+        self.messages = messages
+        for text in texts:
+            fault = text_fault(text)
+            if fault is not None:
+                self.fault = f"message: {fault}"
+                break
+            messages.append(Message(text, stamp))
+
+
+class Flush(Call):
+    """Ends when all earlier calls have ended and all that was sent is acknowledged."""
+
+
+class AwaitCalls(Call):
+    """Ends when all earlier calls have ended, whatever their outcome."""
+
+
+class CloseLater(AwaitCalls):
+    """Ends the session when all earlier calls have ended."""
+
+
+class Close(Call):
+    """Ends all earlier calls with `Closed`, and the session. A later call begins a new session."""
+
+
+class Closed(Exception):
+    """The error of a call whose log was closed."""

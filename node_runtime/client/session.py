@@ -1,0 +1,280 @@
+"""The state machine of a client session: message numbers, retries, and what is known of each message. No I/O.
+
+A session numbers its messages without gaps. After each reconnect it sends the unacknowledged ones again, in order and under the
+same numbers, and the nodes drop what they have already. So an acknowledgement means "exactly once", and a message that was sent
+without one has an unknown outcome (rule 37).
+
+A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
+`failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Any, NamedTuple, Protocol
+
+from node_runtime.client.failover import Failover, Link
+from node_runtime.errors import ClientProtocolError, NodeError
+from node_runtime.protocol.client_lines import append_requests, hello_request
+from node_runtime.protocol.config import Address
+from node_runtime.protocol.messages import NodeId
+
+_BATCH = 4096  # messages that one call of `outgoing` returns at most
+
+
+class Message:
+    """A message, and what is known of it.
+
+    | state                 | the message                                  |
+    | `seq` is 0            | was never sent, so it is not in the file     |
+    | `node` is set         | is in the file: that node acknowledged it    |
+    | `is_refused`          | was refused, so it is not in the file        |
+    | none of these         | was sent, and may or may not be in the file  |
+    """
+
+    seq = 0
+    node: NodeId | None = None
+    round: int | None = None
+    offset: int | None = None
+    is_refused = False
+
+    def __init__(self, text: str, time: int) -> None:
+        self.text = text
+        self.time = time
+
+
+class Recorder(Protocol):
+    """The methods of `History` that only buffer lines. The driver writes them, before it sends what `outgoing` returned."""
+
+    def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None: ...
+    def resend(self, first: int, last: int, node: int, mono: int) -> None: ...
+    def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None: ...
+    def fail(self, seq: int, code: str, mono: int) -> None: ...
+    def unknown(self, seq: int, mono: int) -> None: ...
+
+
+class Linked(NamedTuple):
+    """The session now writes through `node`, whose log lacks `missing` messages that were acknowledged."""
+
+    node: NodeId
+    missing: int
+
+
+class Left(NamedTuple):
+    """The session no longer writes through `node`."""
+
+    node: NodeId
+
+
+class Session:
+    """One session. `last_seq` is the highest number that it has used; with None, the first node that answers says it.
+
+    Up to `window` messages are in flight. Messages up to `invoked` were sent by an earlier process. A node that owes an answer
+    is left after `silence_s`. With `renumbers`, the session continues at the end of a log that lacks its acknowledged messages.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        last_seq: int | None,
+        *,
+        window: int = 1,
+        invoked: int = 0,
+        silence_s: float = 3.0,
+        patience_s: float = 0.0,
+        renumbers: bool = False,
+    ) -> None:
+        self.name = name
+        self.window = window
+        self.failover = Failover((), patience_s)
+        self.history: Recorder | None = None
+        self.events: list[Linked | Left] = []  # for the driver to take
+        self.pending: deque[Message] = deque()  # not acknowledged; the first one has the number `acked_seq + 1`
+        self.acked_seq = last_seq or 0
+        self.knows_last_seq = last_seq is not None
+        self.acked = 0  # the number of messages that were acknowledged
+        self.has_connected = False
+        self.turned_away: tuple[str, str] | None = None  # code and reason of the last node that took nothing, until one does
+        self.error: NodeError | None = None  # why the session has ended
+        self._invoked = invoked  # the highest number that a node may have received
+        self._silence_s = silence_s
+        self._renumbers = renumbers
+        self._hello = b""
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether a node has answered and is still connected."""
+        link = self.failover.link
+        return link is not None and link.is_ready
+
+    def set_cluster(self, nodes: Sequence[tuple[NodeId, Address]], cluster: str | None, token: str | None) -> None:
+        """Set the nodes for all later connections, the session's own node first."""
+        self.failover.nodes = nodes
+        self._hello = hello_request(self.name, cluster, token)
+
+    # --- messages ---
+
+    def add(self, messages: Iterable[Message]) -> None:
+        """Queue messages. They get their numbers when they are sent."""
+        self.pending.extend(messages)
+
+    def withdraw(self, messages: Iterable[Message]) -> int:
+        """Take back those of these messages that no node can have, and return their count. Later messages move up."""
+        unwanted = set(messages)
+        sent = max(0, self._invoked - self.acked_seq)
+        kept = deque(islice(self.pending, sent))
+        kept.extend(message for message in islice(self.pending, sent, None) if message not in unwanted)
+        count = len(self.pending) - len(kept)
+        self.pending = kept
+        return count
+
+    def outgoing(self, now: float) -> bytes:
+        """Return the next requests for `failover.link`; empty if there are none."""
+        link = self.failover.link
+        if link is None or not link.is_ready:
+            return b""
+        in_flight = link.sent_seq - self.acked_seq
+        if in_flight >= len(self.pending) or in_flight >= self.window:
+            return b""
+        messages = list(islice(self.pending, in_flight, min(self.window, in_flight + _BATCH)))
+        first = link.sent_seq + 1
+        last = link.sent_seq + len(messages)
+        history = self.history
+        mono = int(now * 1e6)
+        if history is not None and first <= self._invoked:
+            history.resend(first, min(last, self._invoked), link.node, mono)
+        pairs = []
+        for seq, message in enumerate(messages, first):
+            if seq > self._invoked:
+                if history is not None:
+                    history.invoke(seq, message.time, message.text, link.node, mono)
+                self._invoked = seq
+            message.seq = seq
+            pairs.append((message.time, message.text))
+        link.sent_seq = last
+        if not in_flight:
+            link.deadline = now + self._silence_s
+        return b"".join(append_requests(self.name, first, pairs))
+
+    def stop(self, error: NodeError) -> None:
+        """Send nothing more. The first reason is kept in `error`."""
+        self.error = self.error or error
+        self.failover.stop()
+
+    def record_unknown(self, now: float) -> int:
+        """Record the messages whose outcome stays unknown because the session ends, and return their count."""
+        sent = islice(self.pending, max(0, self._invoked - self.acked_seq))
+        unknown = [seq for seq, message in enumerate(sent, self.acked_seq + 1) if not message.is_refused]
+        if self.history is not None:
+            for seq in unknown:
+                self.history.unknown(seq, int(now * 1e6))
+        return len(unknown)
+
+    # --- connections ---
+
+    def advance(self, now: float) -> None:
+        """Drop the links whose nodes are silent, and open the links that are due."""
+        for link in self.failover.links:
+            if now >= link.deadline:
+                self.drop(link, now)
+        self.failover.open_due(now)
+
+    def connected(self, link: Link, now: float) -> bytes:
+        """Note that the connection of a link is open, and return its first request."""
+        self.has_connected = True
+        link.deadline = now + self._silence_s
+        link.acked_before_hello = self.acked_seq
+        return self._hello
+
+    def drop(self, link: Link, now: float) -> None:
+        """Give up a link, because its connection has failed or its node is of no use."""
+        if link not in self.failover.links:
+            return
+        self.failover.drop(link, now)
+        if link.is_ready:
+            self.events.append(Left(link.node))
+
+    def drop_untrusted(self, link: Link, now: float) -> None:
+        """Give up a link whose node has a certificate of another authority."""
+        why = f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
+        self.turned_away = ("wrong_authority", why)
+        self.drop(link, now)
+        if not self.knows_last_seq:
+            self.stop(ClientProtocolError("wrong_authority", why))
+
+    # --- replies ---
+
+    def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
+        """Process a reply, and return the messages that it acknowledges."""
+        if link not in self.failover.links:
+            return []
+        is_ok = reply.get("ok")
+        seq = reply.get("seq")
+        if is_ok is True and link.is_ready and type(seq) is int and reply.get("session") == self.name:
+            return self._acknowledge(link, seq, reply, now)
+        if is_ok is True and not link.is_ready and type(reply.get("last_seq")) is int:
+            self.start_sending(link, reply["last_seq"])
+        elif link is self.failover.probe:
+            self.drop(link, now)
+        elif is_ok is False and reply.get("retry") is False and "code" in reply:
+            self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
+        else:
+            if "code" in reply:
+                self.turned_away = (str(reply["code"]), str(reply.get("error")))
+            self.drop(link, now)
+        return []
+
+    def start_sending(self, link: Link, last_seq: int) -> None:
+        """Use a link whose node has answered `hello` with `last_seq`: all pending messages are sent on it, oldest first."""
+        if link is self.failover.probe:
+            self.failover.return_home()
+        missing = 0
+        if not self.knows_last_seq:
+            self.acked_seq = last_seq
+            self.knows_last_seq = True
+        elif self._renumbers and last_seq < link.acked_before_hello:
+            # The log was replaced: by `up --fresh`, or by a backup.
+            missing = self.acked_seq - last_seq
+            self.acked_seq = last_seq
+            self._invoked = last_seq
+            for message in self.pending:
+                message.seq = 0
+        self.turned_away = None
+        link.sent_seq = self.acked_seq
+        link.deadline = math.inf
+        link.is_ready = True
+        self.events.append(Linked(link.node, missing))
+
+    def _acknowledge(self, link: Link, seq: int, reply: dict[str, Any], now: float) -> list[Message]:
+        """Everything up to `seq` is in the file, because the messages of a session are decided in order."""
+        acked = []
+        last = min(seq, link.sent_seq)
+        index = reply.get("round")
+        while self.acked_seq < last:
+            message = self.pending[0]
+            message.round = index
+            if message.seq == seq:
+                message.offset = reply.get("offset")
+            if self.history is not None:
+                self.history.ok(message.seq, index, message.offset, int(now * 1e6))
+            # No call between these lines: a KeyboardInterrupt must find either all of them done or none.
+            message.node = link.node
+            self.acked += 1
+            self.acked_seq += 1
+            acked.append(self.pending.popleft())
+        link.deadline = now + self._silence_s if link.sent_seq > self.acked_seq else math.inf
+        self.failover.note_success()
+        return acked
+
+    def _refuse(self, code: str, text: str, seq: int | None, now: float) -> None:
+        """End the session: the refused number stays unused, so no later message can be accepted either."""
+        for message in self.pending:
+            if seq and message.seq == seq:
+                message.is_refused = True
+                if self.history is not None:
+                    self.history.fail(seq, code, int(now * 1e6))
+        subject = f"message {seq}" if seq else "this client"
+        self.stop(ClientProtocolError(code, f"the node refused {subject}: {text}", seq=seq))

@@ -1,0 +1,301 @@
+"""The sockets of a session that is driven without an event loop. Only `wait` blocks, and gevent can patch it."""
+
+from __future__ import annotations
+
+import errno
+import math
+import os
+import select
+import socket
+import ssl
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from node_runtime.client.background import JOB_POLL_S, Job
+from node_runtime.client.credentials import Credentials
+from node_runtime.client.failover import CONNECT_S, Link
+from node_runtime.client.places import ClusterPlace
+from node_runtime.client.session import Session
+from node_runtime.errors import ClientProtocolError
+
+_READ_BYTES = 16 * 1024
+_NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # the program may have restored the default action, which ends it
+_CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
+_FAILURES = (OSError, UnicodeError, ClientProtocolError)  # refused, unreachable, an invalid name, or not a node
+
+
+def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool:
+    """Wait until one of these descriptors is ready; return False if none is after so many seconds."""
+    if hasattr(select, "poll"):  # `select` fails for descriptors above 1023
+        poll = select.poll()
+        for descriptor in readers:
+            poll.register(descriptor, select.POLLIN)
+        for descriptor in writers:
+            poll.register(descriptor, select.POLLIN | select.POLLOUT)
+        return bool(poll.poll(math.ceil(seconds * 1000)))
+    if not readers and not writers:
+        time.sleep(seconds)
+        return False
+    try:
+        return any(select.select(readers, writers, writers, seconds))  # Windows reports a failed connect in the third list
+    except OSError:  # another thread has closed one of them
+        return True
+
+
+class _Tls:
+    """Encrypts in memory. An `SSLSocket` would fail if gevent patches the modules after the context was made."""
+
+    def __init__(self, credentials: Credentials, context: ssl.SSLContext) -> None:
+        self.is_established = False
+        self._credentials = credentials
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self._ssl = context.wrap_bio(self._incoming, self._outgoing)
+
+    def get_extra_info(self, name: str) -> ssl.SSLObject:
+        """Return the TLS object, as an asyncio transport does for `Credentials.check`."""
+        return self._ssl
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Continue the handshake, and return the plain text that has arrived."""
+        self._incoming.write(data)
+        plain = b""
+        try:
+            if not self.is_established:
+                self._ssl.do_handshake()
+                self._credentials.check(self)  # type: ignore[arg-type]  # it only calls `get_extra_info`
+                self.is_established = True
+            while chunk := self._ssl.read(_READ_BYTES):
+                plain += chunk
+        except ssl.SSLWantReadError:
+            return plain
+        if not plain:
+            raise ConnectionResetError("the node ended TLS")
+        return plain
+
+    def encrypt(self, data: bytes) -> bytes:
+        """Return what has to be sent for the handshake and for this data."""
+        if data:
+            self._ssl.write(data)
+        return self._outgoing.read()
+
+
+class _Connection:
+    """The non-blocking socket of one link. It looks the host up, connects, and shakes hands; then it `is_open`."""
+
+    def __init__(self, link: Link, credentials: Credentials) -> None:
+        self.socket: socket.socket | None = None
+        self.is_connected = False
+        self.is_open = False
+        self.unsent = b""
+        self._link = link
+        self._tls = None if credentials.tls is None else _Tls(credentials, credentials.tls)
+        self._lookup: Job[Sequence[Any]] | None = None
+        self._addresses: list[Any] = []
+
+    def continue_opening(self) -> None:
+        """Take the next steps that need no waiting.
+
+        Raises: one of `_FAILURES`.
+        """
+        if self.socket is None and not self._resolve():
+            return
+        if not self.is_connected and not self._connect():
+            return
+        if self._tls is not None:
+            self.receive()
+            self.send(b"")
+            if not self._tls.is_established:
+                return
+        self.is_open = True
+
+    def _resolve(self) -> bool:
+        if self._lookup is None:
+            look_up = partial(socket.getaddrinfo, self._link.address.host, self._link.address.port, type=socket.SOCK_STREAM)
+            if _is_numeric(self._link.address.host):
+                self._addresses = list(look_up(flags=socket.AI_NUMERICHOST))
+                return True
+            self._lookup = Job(look_up)
+        if not self._lookup.is_done:
+            return False
+        if self._lookup.error is not None:
+            raise self._lookup.error
+        self._addresses = list(self._lookup.result or ())
+        return True
+
+    def _connect(self) -> bool:
+        """Try the addresses of the host in turn; return whether one is connected."""
+        while self.socket is not None or self._addresses:
+            try:
+                self.is_connected = self._try_address()
+                return self.is_connected
+            except OSError:
+                self.close()
+        raise ConnectionRefusedError(f"cannot connect to {self._link.address}")
+
+    def _try_address(self) -> bool:
+        if self.socket is None:
+            family, kind, protocol, _, address = self._addresses.pop(0)
+            self.socket = socket.socket(family, kind, protocol)
+            self.socket.setblocking(False)
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            code = self.socket.connect_ex(address)
+            if code not in _CONNECTING:
+                raise OSError(code, os.strerror(code))
+        if not wait((), (self.socket.fileno(),), 0.0):
+            return False
+        code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code:
+            raise OSError(code, os.strerror(code))
+        return True
+
+    def receive(self) -> bytes:
+        """Return what has arrived, which may be nothing.
+
+        Raises: one of `_FAILURES`.
+        """
+        assert self.socket is not None
+        try:
+            data = self.socket.recv(_READ_BYTES)
+        except BlockingIOError:
+            data = b""
+        else:
+            if not data:
+                raise ConnectionResetError("the node closed the connection")
+        return data if self._tls is None else self._tls.decrypt(data)
+
+    def send(self, data: bytes) -> None:
+        """Send as much as the socket takes, and keep the rest in `unsent`.
+
+        Raises: OSError.
+        """
+        assert self.socket is not None
+        self.unsent += data if self._tls is None else self._tls.encrypt(data)
+        try:
+            sent = self.socket.send(self.unsent, _NO_SIGPIPE)
+        except BlockingIOError:
+            return
+        self.unsent = self.unsent[sent:]
+
+    def close(self) -> None:
+        """Close the socket."""
+        if self.socket is not None:
+            self.socket.close()
+            self.socket = None
+
+
+def _is_numeric(host: str) -> bool:
+    return ":" in host or host.replace(".", "").isdigit()
+
+
+class Sockets:
+    """One connection for each link of a session. After `send`, the driver waits for `readers` and `writers`."""
+
+    def __init__(self) -> None:
+        self.readers: list[int] = []
+        self.writers: list[int] = []
+        self.max_wait_s = math.inf
+        self._links: tuple[Link, ...] = ()
+        self._connections: dict[Link, _Connection] = {}
+
+    def receive(self, session: Session) -> None:
+        """Pass the replies that have arrived to the session, and go on opening connections."""
+        for link, connection in self._connections.items():
+            if not connection.is_open:
+                _continue_opening(session, link, connection)
+                continue
+            try:
+                data = connection.receive()
+            except _FAILURES:
+                session.drop(link, time.monotonic())
+                continue
+            if data:
+                now = time.monotonic()
+                for reply in link.parse(data):
+                    session.receive(link, reply, now)
+
+    def send(self, session: Session, credentials: Credentials, outgoing: Callable[[float], bytes], now: float) -> None:
+        """Open and close connections as the session wants them, and send what `outgoing` returns."""
+        if session.failover.links is not self._links:
+            self._match_connections(session, credentials)
+        readers = []
+        writers = []
+        self.max_wait_s = math.inf
+        for link, connection in self._connections.items():
+            try:
+                if connection.unsent:
+                    connection.send(b"")
+                if link.is_ready and not connection.unsent and (data := outgoing(now)):
+                    connection.send(data)
+            except OSError:
+                session.drop(link, now)
+            if connection.socket is None:
+                self.max_wait_s = JOB_POLL_S
+            elif connection.unsent or not connection.is_connected:
+                writers.append(connection.socket.fileno())
+            else:
+                readers.append(connection.socket.fileno())
+        self.readers = readers
+        self.writers = writers
+
+    def reset(self, session: Session) -> None:
+        """Drop all links: after an exception, nobody knows which bytes were sent or read."""
+        for link in session.failover.links:
+            session.drop(link, time.monotonic())
+        self._links = ()
+        while self._connections:
+            self._connections.popitem()[1].close()
+
+    def detach(self) -> None:
+        """Forget the sockets without closing them: a forked process may have given their numbers to other files."""
+        for connection in self._connections.values():
+            if connection.socket is not None:
+                connection.socket.detach()
+
+    def _match_connections(self, session: Session, credentials: Credentials) -> None:
+        self._links = session.failover.links
+        for link in self._connections.keys() - self._links:
+            self._connections.pop(link).close()
+        for link in self._links:
+            if link not in self._connections:
+                self._connections[link] = _Connection(link, credentials)
+                _continue_opening(session, link, self._connections[link])
+
+
+def _continue_opening(session: Session, link: Link, connection: _Connection) -> None:
+    try:
+        connection.continue_opening()
+        if connection.is_open:
+            connection.send(session.connected(link, time.monotonic()))
+    except ssl.SSLCertVerificationError:
+        session.drop_untrusted(link, time.monotonic())
+    except _FAILURES:
+        session.drop(link, time.monotonic())
+
+
+def query_last_seq(place: ClusterPlace, name: str, timeout: float) -> int:
+    """Return the highest decided number of a session, from the first node that answers.
+
+    Raises: TimeoutError; ClientProtocolError if a node does not let this client in.
+    """
+    access = place.access
+    session = Session(name, None, silence_s=CONNECT_S)
+    session.set_cluster(access.nodes, access.cluster, access.credentials.token)
+    sockets = Sockets()
+    deadline = time.monotonic() + timeout
+    try:
+        while (now := time.monotonic()) < deadline:
+            session.advance(now)
+            sockets.send(session, access.credentials, session.outgoing, now)
+            seconds = min(deadline - now, session.failover.wake_at - now, sockets.max_wait_s)
+            wait(sockets.readers, sockets.writers, max(0.0, seconds))
+            sockets.receive(session)
+            if session.error is not None:
+                raise session.error
+            if session.knows_last_seq:
+                return session.acked_seq
+        raise TimeoutError(f"no node answered within {timeout} s")
+    finally:
+        sockets.reset(session)
