@@ -40,10 +40,12 @@ ALSO = {  # further imports, each with its reason
     "node_runtime/net/faults": {"random"},  # a generator seeded by the request, never the global one
     "node_runtime/protocol/wire": {"sys"},  # the byte order of this machine
     "votesync_cli/project/compose_file": {"jinja2"},  # text into a template
-    "votesync_cli/project/reader": {"os", "shlex"},  # paths are joined as text, commands split as a shell does
-    "votesync_cli/project/sources": {"os"},  # the same for paths
+    "votesync_cli/project/ports": {"ipaddress"},  # parses addresses
+    "votesync_cli/project/reader": {"os", "posixpath", "shlex"},  # paths are joined as text, commands split as a shell does
+    "votesync_cli/project/sources": {"codecs", "os"},  # the same for paths; byte order marks
     "votesync_cli/project/spec": {"shlex"},  # the same for --node
     "votesync_cli/project/document": {"yaml"},  # a parser is pure
+    "votesync_cli/project/yaml_nodes": {"yaml"},  # the same
     "votesync_cli/chaos/plan": {"random"},  # a generator made from the seed, never the global one
     "votesync_cli/insight/timeline/page": {"base64"},  # the digests of a content policy
     "votesync_cli/live/guard": {"hmac"},  # compares secrets

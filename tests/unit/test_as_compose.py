@@ -1,181 +1,134 @@
-"""Small compose files, and what docker compose makes of them. Expected values are its own.
-
-COMPOSE=/path/to/docker-compose compares the table with the real one, as `docker compose config` answers.
-"""
+"""votesync reads compose files as docker compose does: compared with its answers, which tests/compose has recorded."""
 
 import contextlib
 import json
-import os
-import subprocess
-from pathlib import Path
-from typing import Any
+from dataclasses import asdict
 
 import pytest
 
-from votesync_cli.errors import VotesyncError
+from tests.compose.cases import CASES, NODE, keys
+from tests.compose.real import ANSWERS, project_directory
+from votesync_cli.durations import parse_duration
+from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.project.compose_file import load
 from votesync_cli.project.sources import find
 
-NODE = """
-services:
-  a:
-    image: img
-    command: [a]
-    environment: {ID: "0", PEERS: "0=a:6000"}
-    volumes: ["./shared:/shared", "./data:/data"]
-"""
-OVER = "services:\n  a:\n"
-Files = dict[str, str]
+RECORDED = json.loads(ANSWERS.read_text("utf-8"))
 
 
-def with_t(text, *, env="", **variables):
-    """A node with one more variable, T."""
-    files = {"compose.yml": NODE.replace('"0=a:6000"}', f'"0=a:6000", T: {text}}}')}
-    return files | ({".env": env} if env else {}), variables
+def read(directory, environment):
+    with contextlib.chdir(directory):
+        return load(find(None, environment))
 
 
-def over(lines, *, base="", name="compose.override.yml"):
-    """A node, with more lines of its own, and a file over it."""
-    return {"compose.yml": NODE + base, name: OVER + lines}, {}
-
-
-# What is in the directory and in the environment, and what the service becomes: a part of it, by field.
-CASES: dict[str, tuple[tuple[Files, dict[str, str]], dict[str, Any]]] = {
-    # texts
-    "a time": (with_t("12:30"), {"T": "12:30"}),
-    "yes": (with_t("yes"), {"T": "yes"}),
-    "true": (with_t("True"), {"T": "true"}),
-    "an octal number": (with_t("010"), {"T": "8"}),
-    "no octal number": (with_t("08"), {"T": "8"}),
-    "a number with blanks": (with_t("1_000"), {"T": "1000"}),
-    "a date": (with_t("2026-01-31"), {"T": "2026-01-31 00:00:00 +0000 UTC"}),
-    "an exponent": (with_t("1e3"), {"T": "1000"}),
-    "a large number": (with_t("2500000.0"), {"T": "2.5e+06"}),
-    "a version": (with_t("3.10"), {"T": "3.1"}),
-    "a quoted number": (with_t("'010'"), {"T": "010"}),
-    "null": (with_t("null", T="outside"), {"T": "outside"}),
-    # variables
-    "set": (with_t("'${V}-$V'", V="1"), {"T": "1-1"}),
-    "not set": (with_t("'${V}-$V'"), {"T": "-"}),
-    "a default": (with_t("'${V:-2} ${E:-3} ${E-4}'", E=""), {"T": "2 3 "}),
-    "a nested default": (with_t("'${V:-${W:-${X-deep}}}'"), {"T": "deep"}),
-    "an alternative": (with_t("'${V:+is set}${E:+is full}${E+is there}'", V="1", E=""), {"T": "is setis there"}),
-    "dollars": (with_t("'$$V costs $5 or 5$'"), {"T": "$V costs $5 or 5$"}),
-    "required and set": (with_t("'${V:?must be set}'", V="1"), {"T": "1"}),
-    "required": (with_t("'${V:?must be set}'"), {}),
-    "required and empty": (with_t("'${V:?must be set}'", V=""), {}),
-    "no variable": (with_t("'${1}'"), {}),
-    "not closed": (with_t("'${V'"), {}),
-    # .env
-    "from .env": (with_t("$V", env="V=1"), {"T": "1"}),
-    "the environment counts more": (with_t("$V", env="V=1", V="2"), {"T": "2"}),
-    "quotes in .env": (with_t("$V", env="W=w\nexport V=\"$W\\t|\" # why\nX='$W'"), {"T": "w\t|"}),
-    "a comment in .env": (with_t("$V", env="# all\n\nV=a # b\n"), {"T": "a"}),
-    "a damaged .env": (with_t("$V", env="V=a\nthis is it\n"), {}),
-    # further files
-    "an override": (over("    environment: [T=1]\n"), {"ID": "0", "T": "1"}),
-    "docker-compose.override.yml": (over("    user: '7'\n", name="docker-compose.override.yml"), {"user": "7"}),
-    "a command is replaced": (over("    command: [b, c]\n"), {"command": ["b", "c"]}),
-    "a volume of the same place is replaced": (
-        over("    volumes: ['./other:/data:ro', './more:/more']\n"),
-        {"volumes": ["shared:/shared", "other:/data:ro", "more:/more"]},
-    ),
-    "ports are added": (over("    ports: ['1:5', '2:5']\n", base="    ports: ['1:5']\n"), {"ports": ["1:5", "2:5"]}),
-    "ports are replaced": (over("    ports: !override ['2:5']\n", base="    ports: ['1:5']\n"), {"ports": ["2:5"]}),
-    "ports are removed": (over("    ports: !reset []\n", base="    ports: ['1:5']\n"), {"ports": []}),
-    "nothing changes nothing": (over("    user:\n", base="    user: '7'\n"), {"user": "7"}),
-    "another kind": (over("    labels: [x=1]\n    volumes: {}\n"), {}),
-    "compose.yaml comes first": (
-        ({"compose.yaml": NODE + "    user: '1'\n", "compose.yml": NODE, "docker-compose.yml": NODE}, {}),
-        {"user": "1"},
-    ),
-    "COMPOSE_FILE": (
-        ({"x.yml": NODE, "y.yml": OVER + "    user: '1'\n", "compose.yml": NODE}, {"COMPOSE_FILE": "x.yml:y.yml"}),
-        {"user": "1"},
-    ),
-    "COMPOSE_FILE in .env": (
-        ({"x.yml": NODE + "    user: '2'\n", ".env": "COMPOSE_FILE=x.yml", "compose.yml": NODE}, {}),
-        {"user": "2"},
-    ),
-    "env_file": (
-        (
-            {
-                "compose.yml": NODE + "    env_file: [one, {path: two, required: false}, {path: none, required: false}]\n",
-                "one": "ID=9\nT=1\nU=$T$ID",
-                "two": "T=$T$V",
-            },
-            {"V": "v"},
-        ),
-        {"ID": "0", "T": "1v", "U": "10"},
-    ),
-    "no env_file": (({"compose.yml": NODE + "    env_file: none\n"}, {}), {}),
-    # other ways to write the same
-    "yes and no": (({"compose.yml": NODE + "    read_only: yes\n    init: 'off'\n"}, {}), {"read_only": True, "init": False}),
-    "the name": (with_t("$COMPOSE_PROJECT_NAME", env="COMPOSE_PROJECT_NAME=it"), {"T": "it"}),
-    "the name in the file": (
-        ({"compose.yml": "name: ${N:-It}\n" + NODE.replace("[a]", '["$COMPOSE_PROJECT_NAME"]')}, {}),
-        {"command": ["it"]},
-    ),
-}
+def test_every_case_has_an_answer():
+    assert list(RECORDED) == list(CASES), "to record anew: python -m tests.compose.real"
 
 
 @pytest.mark.parametrize("name", CASES)
 def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
-    (files, variables), expected = CASES[name]
-    for file, text in files.items():
-        (tmp_path / file).write_text(text, "utf-8")
-    environment = {"PWD": str(tmp_path), "HOME": "/home/me", **variables}
-    if "COMPOSE" in os.environ:
-        assert expected.items() <= compose_says(tmp_path, environment, bool(expected)).items()
-    if not expected:
-        with pytest.raises(VotesyncError):
-            read(tmp_path, environment)
-        return
-    assert expected.items() <= read(tmp_path, environment).items()
+    case = CASES[name]
+    answer = RECORDED[name]
+    directory = project_directory(tmp_path)
+    environment = case.write(directory)
+    if case.is_tolerated:
+        assert answer is None
+        assert len(read(directory, environment).services) == 1
+    elif answer is None or case.error:
+        assert (answer is not None) == bool(case.error)
+        with pytest.raises(ComposeFileError) as caught:
+            read(directory, environment)
+        assert case.error in caught.value.message
+    else:
+        project = read(directory, environment)
+        (service,) = project.services
+        as_json = json.dumps({"project": project.name, **asdict(service)}, default=str)
+        assert json.loads(as_json.replace(str(tmp_path), "/cases")) == expected_service(answer)
+        assert [case.note in note for note in project.notes] == ([True] if case.note else []), project.notes
 
 
-def read(directory, environment):
-    """What votesync reads."""
-    with contextlib.chdir(directory):
-        (service,) = load(find(None, environment)).services
-    return shown(service, directory)
-
-
-def shown(service, directory):
-    """A service in the words of the table."""
+def expected_service(answer):
+    """Every field of a `Service`, from what `docker compose config` printed."""
+    health = answer.get("healthcheck", {})
+    has_no_health = health.get("disable", False) or health.get("test") == ["NONE"]
+    logging = answer.get("logging")
     return {
-        **service.environment,
-        "command": list(service.command),
-        "user": service.user,
-        "read_only": service.read_only,
-        "init": service.init,
-        "ports": [f"{port.published}:{port.target}" for port in service.ports],
+        "project": answer["name"],
+        "name": "a",
+        "role": "node",
+        "id": 0,
+        "image": answer.get("image", f"{answer['name']}-a"),
+        "command": answer["command"] or [],
+        "environment": {name: value for name, value in answer["environment"].items() if value is not None},
+        "build": expected_build(answer["build"]) if "build" in answer else None,
         "volumes": [
-            f"{mount.source.relative_to(directory)}:{mount.target}{':ro' * mount.read_only}" for mount in service.volumes
+            {"source": mount["source"], "target": mount["target"], "read_only": mount.get("read_only", False)}
+            for mount in answer["volumes"]
         ],
+        "ports": [expected_port(port) for port in answer.get("ports", ())],
+        "labels": answer.get("labels", {}),
+        "healthcheck": expected_health(health) if health and not has_no_health else None,
+        "disables_healthcheck": has_no_health,
+        "depends_on": {name: how["condition"] for name, how in answer.get("depends_on", {}).items() if how["required"]},
+        "pids_limit": answer.get("pids_limit"),
+        "mem_limit": max(int(answer["mem_limit"]), 0) if "mem_limit" in answer else None,
+        "stop_grace_period": parse_duration(answer.get("stop_grace_period", "10s")),
+        "restart": answer.get("restart", "no"),
+        "logging": {"driver": "", "options": {}} | logging if logging else None,
+        **{key: answer.get(key, "") for key in ("user", "working_dir", "userns_mode")},
+        **{key: answer.get(key, []) for key in ("cap_drop", "security_opt", "tmpfs")},
+        **{key: answer.get(key, False) for key in ("read_only", "init")},
     }
 
 
-def compose_says(directory, environment, is_valid):
-    """What docker compose reads."""
-    command = [os.environ["COMPOSE"], "config", "--format", "json"]
-    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
-    assert (done.returncode == 0) is is_valid, done.stderr
-    if not is_valid:
-        return {}
-    service = json.loads(done.stdout.replace("$$", "$"))["services"]["a"]
+def expected_build(build):
     return {
-        **service["environment"],
-        "command": service["command"],
-        "user": service.get("user", ""),
-        "read_only": service.get("read_only", False),
-        "init": service.get("init", False),
-        "ports": [f"{port['published']}:{port['target']}" for port in service.get("ports", ())],
-        "volumes": [
-            f"{Path(mount['source']).relative_to(directory)}:{mount['target']}{':ro' * mount.get('read_only', False)}"
-            for mount in service["volumes"]
-        ],
+        "context": build["context"],
+        "args": build.get("args", {}),
+        "dockerfile": "" if build["dockerfile"] == "Dockerfile" else build["dockerfile"],
+        "stage": build.get("target", ""),
+        "network": build.get("network", ""),
     }
+
+
+def expected_port(port):
+    first, _, last = port.get("published", "0").partition("-")
+    host = port.get("host_ip", "")
+    return {
+        "target": port["target"],
+        "published": int(first),
+        "published_up_to": int(last or 0),
+        "host": f"[{host}]" if ":" in host else host,
+    }
+
+
+def expected_health(health):
+    if "test" in health:
+        kind, *words = health["test"]
+        test = words if kind == "CMD" else ["/bin/sh", "-c", *words]
+        defaults = {"test": test, "interval": 30, "timeout": 30, "start_period": 0, "retries": 3}
+    else:
+        defaults = {"test": [], "interval": 0, "timeout": 0, "start_period": 0, "retries": 0}
+    durations = {key: parse_duration(health[key]) for key in ("interval", "timeout", "start_period") if key in health}
+    return defaults | durations | {"retries": health.get("retries", defaults["retries"])}
+
+
+@pytest.mark.parametrize(("command", "operator"), [("a b; c", ";"), ("a > b", ">"), ("a 'b' && c", "&")])
+def test_a_shell_operator_in_a_command_gets_a_note(tmp_path, command, operator):
+    (tmp_path / "compose.yml").write_text(NODE.replace("[a]", command), "utf-8")
+    (note,) = read(tmp_path, {}).notes
+    assert note.startswith(f"compose.yml:5: a: no shell runs `command`: votesync passes `{operator}` on")
+
+
+@pytest.mark.parametrize("place", ["shell", ".env"])
+def test_the_conversion_of_windows_paths_is_asked_for_in_the_shell_or_in_the_env_file(tmp_path, place):
+    environment = keys("").write(tmp_path)
+    assert not read(tmp_path, environment).converts_windows_paths
+    if place == "shell":
+        environment["COMPOSE_CONVERT_WINDOWS_PATHS"] = "1"
+    else:
+        (tmp_path / ".env").write_text("COMPOSE_CONVERT_WINDOWS_PATHS=true\n", "utf-8")
+    assert read(tmp_path, environment).converts_windows_paths
 
 
 def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tmp_path):

@@ -15,20 +15,24 @@ from pathlib import Path
 from typing import Literal, get_args
 
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
-from votesync_cli.project import merging
 from votesync_cli.project.checks import check_services, unknown_variables
-from votesync_cli.project.document import FLATTEN, MEND, Document
-from votesync_cli.project.reader import is_active, read_service, unread
-from votesync_cli.project.services import ComposeProject, Role, Service
-from votesync_cli.project.sources import ComposeSources
+from votesync_cli.project.document import FLATTEN, Document
+from votesync_cli.project.ignored_keys import notes_on_service
+from votesync_cli.project.reader import is_active, read_service
+from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service
+from votesync_cli.project.sources import UTF16_MARKS, ComposeSources, read_bytes, unify_line_ends
 from votesync_cli.project.spec import ClusterSpec, client_service, node_service, project_name
+from votesync_cli.project.variables import Unset, substituted
 
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
 )
 _WRITTEN = re.compile(r"# Written by votesync, digest ([0-9a-f]{16})\b")
 
+_NAME_KEY = re.compile(r"""\bname["']?[ \t]*:""")
 _NAMED = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
+_SURROGATE_PAIR = re.compile(r"\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
+_TRUE = frozenset({"1", "t", "true", "y", "yes", "on"})
 
 _ROLES = get_args(Role)  # in the order in which services start
 
@@ -79,6 +83,8 @@ def render(spec: ClusterSpec) -> str:
     clients = range(spec.client_count)
     body = _renderer()(
         spec=spec,
+        log_driver=LOG_DRIVER,
+        log_options=LOG_OPTIONS,
         settings={name: _escaped(value) for name, value in spec.settings().items()},
         node_command=[_escaped(word) for word in spec.node_command],
         node_environment={name: value for name, value in environments[0].items() if name not in own},
@@ -87,7 +93,14 @@ def render(spec: ClusterSpec) -> str:
         nodes=[(node_service(node), {name: env[name] for name in own}) for node, env in enumerate(environments)],
         clients=[(client_service(client), node_service(client % spec.nodes), str(client)) for client in clients],
     )
+    body = _SURROGATE_PAIR.sub(_escape_as_one_character, body)
     return _HEADER.format(digest=_digest(body)) + body
+
+
+def _escape_as_one_character(pair: re.Match[str]) -> str:
+    """Turn JSON's escape of an emoji into that of YAML; docker compose refuses the former."""
+    character = bytes.fromhex(pair[1] + pair[2]).decode("utf-16-be")
+    return f"\\U{ord(character):08x}"
 
 
 def _escaped(value: object) -> object:
@@ -119,9 +132,25 @@ def name_in(sources: ComposeSources, project: str | None = None) -> str:
 
 
 def _name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
-    lines = [match[0] for text in texts if (match := _NAMED.search(text))]
-    written = [Document((sources.main.name, line), environment=sources.environment).data["name"] for line in lines]
-    return project_name(project, sources.environment, str(next(filter(None, reversed(written)), sources.directory.name)))
+    written = ""
+    for text in texts:
+        written = _written_name(text, sources) or written
+    return project_name(project, sources.environment, written or sources.directory.name)
+
+
+def _written_name(text: str, sources: ComposeSources) -> str:
+    """Return the `name` in a compose file, or "". In a damaged file its line is searched, so that `down` finds the project."""
+    if not _NAME_KEY.search(text):
+        return ""
+    try:
+        name = Document((sources.main.name, text)).data.get("name")
+    except ComposeFileError:
+        line = _NAMED.search(text)
+        name = Document((sources.main.name, line[0])).data.get("name") if line else None
+    try:
+        return substituted(str(name or ""), sources.environment.get)
+    except (Unset, ValueError):
+        return ""  # reading the whole file reports this with its line
 
 
 def read_text(path: Path) -> str:
@@ -130,13 +159,16 @@ def read_text(path: Path) -> str:
     Raises: UsageError, EnvironmentFault, ComposeFileError.
     """
     try:
-        return path.read_text(encoding="utf-8-sig")
+        data = read_bytes(path)
+        # Windows PowerShell writes UTF-16 for `docker compose config > all.yml`.
+        return unify_line_ends(data.decode("utf-16" if data.startswith(UTF16_MARKS) else "utf-8-sig"))
     except FileNotFoundError:
         raise UsageError(
             f"There is no {path}.", "Change to the directory of your cluster, or start one here with `votesync up`."
         ) from None
-    except UnicodeDecodeError:
-        raise ComposeFileError(path.name, 1, "the file is not UTF-8 text.", MEND) from None
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", "Save it as UTF-8.") from None
     except OSError as error:
         raise EnvironmentFault(
             f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or choose another file with -f."
@@ -151,10 +183,18 @@ def _project(source: Document, sources: ComposeSources, name: str, environment: 
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
     services = [read_service(source, service, sources.directory, environment) for service in active]
     check_services(source, services)
-    ignored = ("{}:{}: {}".format(*source.place(path), what) for path, what in _unused(source, services, name))
-    notes = tuple(filter(None, (sources.note, *ignored)))
+    notes = tuple(filter(None, (sources.note, *_notes_on_services(source, services), *_notes_on_file(source, name))))
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
-    return ComposeProject(name, sources.directory, sources.main, tuple(services), source.settings, notes, sources.files[1:])
+    return ComposeProject(
+        name=name,
+        directory=sources.directory,
+        file=sources.main,
+        services=tuple(services),
+        settings=source.settings,
+        notes=notes,
+        overrides=sources.files[1:],
+        converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
+    )
 
 
 def _guarded(project: ComposeProject) -> ComposeProject:
@@ -170,14 +210,26 @@ def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
 
 
-def _unused(source: Document, services: Iterable[Service], name: str) -> Iterator[tuple[merging.Path, str]]:
-    """The parts of the file that votesync ignores."""
+def _notes_on_services(source: Document, services: Iterable[Service]) -> Iterator[str]:
+    """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
+    concerned: dict[tuple[str, int, str], list[str]] = {}
     for service in services:
-        for key in unread(source, service.name):
-            yield ("services", service.name, key), f"{service.name}: votesync ignores `{key}`."
-        for key in unknown_variables(service):
-            yield ("services", service.name, "environment", key), f"{service.name}: the variable {key} has no effect."
+        notes = list(notes_on_service(source.data["services"][service.name], service))
+        notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
+        for path, note in notes:
+            file, line = source.place(("services", service.name, *path))
+            concerned.setdefault((file, line, note), []).append(service.name)
+    for (file, line, note), names in concerned.items():
+        others = f" and {len(set(names)) - 1} more" if len(set(names)) > 1 else ""
+        yield f"{file}:{line}: {names[0]}{others}: {note}"
+
+
+def _notes_on_file(source: Document, name: str) -> Iterator[str]:
+    """Yield a note for each top-level key that votesync ignores, and for each variable that is not set."""
     network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
     for key, value in source.data.items():
         if key not in {"services", "version", "name"} and not key.startswith("x-") and (key, value) != ("networks", network):
-            yield (key,), f"votesync ignores `{key}`."
+            file, line = source.place((key,))
+            yield f"{file}:{line}: votesync ignores `{key}`."
+    for variable, (file, line) in source.unset_variables.items():
+        yield f"{file}:{line}: the variable {variable} is not set, so it is empty."

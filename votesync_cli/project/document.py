@@ -6,22 +6,24 @@ Scalars, variables and further files are read as docker compose reads them. Unli
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Any, NoReturn
 
 import yaml
 
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.project.limits import MAX_CHARACTERS, SIMPLIFY, TOO_MUCH_TEXT
 from votesync_cli.project.merging import Conflict, Path, Tagged, merged, settled
 from votesync_cli.project.scalars import plain
-from votesync_cli.project.variables import Unset, substituted
+from votesync_cli.project.variables import TooLarge, Unset, substituted
+from votesync_cli.project.yaml_nodes import UNQUOTED, YamlError, parse_documents
 
 MEND = "Fix that line, or recreate the file with `votesync generate --force`."
 FLATTEN = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
-_UNQUOTED = "!unquoted"
+_NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _TAGS = {"!reset": True, "!override": False}
 _STANDARD = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
+_BINARY = "tag:yaml.org,2002:binary"
 
 
 class Document:
@@ -31,15 +33,23 @@ class Document:
     """
 
     def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
-        self._files: list[_File] = []
+        self._parts: list[_Part] = []
         raw = None
         for name, text in files:
-            self._files.append(_File(text, name, environment))
-            try:
-                raw = merged(raw, self._files[-1].data)
-            except Conflict as conflict:
-                self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._files[0].name}.")
+            for part in _read_parts(name, text, environment):
+                self._parts.append(part)
+                try:
+                    raw = merged(raw, part.data)
+                except Conflict as conflict:
+                    self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._parts[0].name}.")
+        if not self._parts:
+            raise ComposeFileError(files[0][0], 1, _NO_COMPOSE_FILE, MEND)
         self.data: dict[str, Any] = settled(raw)
+
+    @property
+    def unset_variables(self) -> dict[str, tuple[str, int]]:
+        """The variables that are used without a default and are not set, each with a file and a line that use it."""
+        return {name: (part.name, part.find(path)[1]) for part in self._parts for name, path in part.unset.items()}
 
     @property
     def settings(self) -> Mapping[str, Any]:
@@ -49,7 +59,7 @@ class Document:
 
     def place(self, path: Path) -> tuple[str, int]:
         """The file and the line of what stands at `path`, or of the innermost thing around it that exists."""
-        candidates = [(*file.find(path), file.name) for file in self._files]
+        candidates = [(*part.find(path), part.name) for part in self._parts]
         deepest = max(depth for depth, _, _ in candidates)
         _, line, name = [item for item in candidates if item[0] == deepest][-1 if deepest == len(path) else 0]
         return name, line
@@ -63,31 +73,37 @@ class Document:
         raise ComposeFileError(*self.place(path), problem, hint)
 
 
-class _Loader(yaml.SafeLoader):
-    """Leaves open what a scalar without quotes means."""
+def _read_parts(name: str, text: str, environment: Mapping[str, str] | None) -> list[_Part]:
+    """Return the documents of a file, without those that are empty or have only comments."""
+    try:
+        roots = parse_documents(text)
+    except YamlError as error:
+        raise ComposeFileError(name, error.line, error.problem, error.hint or MEND) from None
+    parts = []
+    characters = 0
+    for root in roots:
+        if isinstance(root, yaml.MappingNode):
+            parts.append(_Part(root, name, environment, characters))
+            characters = parts[-1].characters
+        elif root.value != "":
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, MEND)
+    return parts
 
-    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> Any:
-        """The tag of a node that has none."""
-        is_unquoted = kind is yaml.ScalarNode and implicit[0]
-        return _UNQUOTED if is_unquoted else super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]  # the stubs give it none
 
+class _Part:
+    """One YAML document of a file: its `data`, and the line of each value.
 
-class _File:
-    """One file: its `data`, and where what stands."""
+    `characters` counts the text in its values and in those of the file's earlier documents.
+    """
 
-    def __init__(self, text: str, name: str, environment: Mapping[str, str] | None) -> None:
+    def __init__(self, root: yaml.Node, name: str, environment: Mapping[str, str] | None, characters: int) -> None:
         self.name = name
+        self.characters = characters
+        self.unset: dict[str, Path] = {}
+        self._root = root
         self._environment = environment
         self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
-        self._values: dict[int, Any] = {}  # by the id of a node, which an alias shares with what it names
-        self._around: set[int] = set()  # the nodes that are being read
-        self._root = self._parsed(text)
-        if not isinstance(self._root, yaml.MappingNode):
-            self._fail(1, "this is not a compose file: it has no `services:`.")
-        try:
-            self.data: Any = self._value(self._root, ())
-        except RecursionError:  # ten thousand brackets
-            self._fail(1, "it is nested too deeply.")
+        self.data: Any = self._value(root, ())
 
     def find(self, path: Path) -> tuple[int, int]:
         """How many steps of `path` exist, and the line of the last one."""
@@ -103,55 +119,44 @@ class _File:
     def _fail(self, line: int, problem: str, hint: str = MEND) -> NoReturn:
         raise ComposeFileError(self.name, line, problem, hint)
 
-    def _parsed(self, text: str) -> yaml.Node | None:
-        try:
-            return _syntax_tree(text)
-        except yaml.reader.ReaderError as error:
-            self._fail(text.count("\n", 0, error.position) + 1, f"the character {chr(error.character)!r} is not allowed.")
-        except yaml.MarkedYAMLError as error:
-            mark = error.problem_mark or error.context_mark
-            reason = ", ".join(filter(None, (error.context, error.problem)))
-            self._fail(mark.line + 1 if mark else 1, f"invalid YAML: {reason}.")
-        except (ValueError, RecursionError) as error:
-            self._fail(1, f"invalid YAML: {error}.")
-
     def _value(self, node: yaml.Node, path: Path) -> Any:
-        """What a node says, with its variables replaced."""
-        if id(node) in self._around:
-            self._fail(node.start_mark.line + 1, "this value contains itself.")
-        if id(node) not in self._values:
-            self._around.add(id(node))
-            if isinstance(node, yaml.MappingNode):
-                value: Any = {key: self._value(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
-            elif isinstance(node, yaml.SequenceNode):
-                value = [self._value(item, (*path, place)) for place, item in enumerate(node.value)]
-            else:
-                value = self._scalar(node, path)
-            self._values[id(node)] = Tagged(value, _TAGS[node.tag]) if node.tag in _TAGS else value
-            self._around.remove(id(node))
-        return self._values[id(node)]
+        """Return what a node says, with its variables replaced."""
+        value: Any
+        if isinstance(node, yaml.MappingNode):
+            value = {key: self._value(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
+            self.characters += sum(map(len, value))
+        elif isinstance(node, yaml.SequenceNode):
+            value = [self._value(item, (*path, index)) for index, item in enumerate(node.value)]
+        else:
+            value = self._scalar(node, path)
+            self.characters += max(len(node.value), len(str(value)))
+        if self.characters > MAX_CHARACTERS:
+            self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY)
+        return Tagged(value, _TAGS[node.tag]) if node.tag in _TAGS else value
 
     def _scalar(self, node: yaml.Node, path: Path) -> Any:
-        value = plain(node.value) if node.tag == _UNQUOTED or node.tag in _STANDARD else node.value
-        if not isinstance(value, str) or self._environment is None:
+        if node.tag == _BINARY:
+            self._fail(node.start_mark.line + 1, "votesync does not support the tag !!binary.", "Write the value as text.")
+        value = plain(node.value) if node.tag == UNQUOTED or node.tag in _STANDARD else node.value
+        if not isinstance(value, str) or self._environment is None or "$" not in value:
             return value
         try:
-            return substituted(value, self._environment.get)
+            return substituted(value, self._environment.get, lambda name: self.unset.setdefault(name, path))
         except Unset as error:
             self._fail(self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
         except ValueError as error:
-            self._fail(self.find(path)[1], f"{error}.", "Use `$$` for a literal `$`.")
+            hint = SIMPLIFY if isinstance(error, TooLarge) else "Use `$$` for a literal `$`."
+            self._fail(self.find(path)[1], f"{error}.", hint)
 
     def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:
         """The line and the value of each key. What `<<` merges in stands before a mapping's own keys, which count more."""
         if id(node) in self._keys:
             return self._keys[id(node)]
-        self._keys[id(node)] = {}
         inherited: dict[str, tuple[int, yaml.Node]] = {}
         own: dict[str, tuple[int, yaml.Node]] = {}
         for key, value in node.value:
             line = key.start_mark.line + 1
-            if key.tag == _UNQUOTED and key.value == "<<":
+            if key.tag == UNQUOTED and key.value == "<<":
                 for source in reversed(value.value) if isinstance(value, yaml.SequenceNode) else (value,):
                     if not isinstance(source, yaml.MappingNode):
                         self._fail(line, "`<<` takes a mapping.")
@@ -172,9 +177,3 @@ class _File:
                 if place == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
                     return item.start_mark.line + 1, item
         return None
-
-
-@lru_cache(maxsize=8)
-def _syntax_tree(text: str) -> yaml.Node | None:
-    """Cached, since parsing takes longer than most calls of a `Cluster`, which read the same file again."""
-    return _Loader(text).get_single_node()

@@ -42,14 +42,23 @@ def _built(value: Any) -> Any:
     return {"context": value} if isinstance(value, str) else value
 
 
+def _has_other_driver(base: Any, over: Any) -> bool:
+    """Whether two `logging` sections name different drivers, so that the options of the first do not apply."""
+    if not isinstance(base, dict) or not isinstance(over, dict):
+        return False
+    return "driver" in base and "driver" in over and settled(base["driver"]) != settled(over["driver"])
+
+
 # Within a service: what always replaces the value before, and in which form the two are united that may have several.
 _REPLACED = frozenset({("command",), ("entrypoint",), ("healthcheck", "test")})
+_PAIRS: frozenset[Path] = frozenset(
+    {("annotations",), ("environment",), ("labels",), ("sysctls",), ("build", "args"), ("build", "labels")}
+)
 _FORMS: Mapping[Path, Callable[[Any], Any]] = {
     ("build",): _built,
     ("depends_on",): _depending,
     ("networks",): _depending,
-    **{(name,): pairs for name in ("annotations", "environment", "labels", "sysctls")},
-    **{("build", name): pairs for name in ("args", "labels")},
+    **dict.fromkeys(_PAIRS, pairs),
     **{(name,): _listed for name in ("dns", "dns_search", "env_file", "label_file", "tmpfs")},
 }
 
@@ -64,7 +73,9 @@ def merged(base: Any, over: Any, path: Path = ()) -> Any:
     if isinstance(base, Tagged):
         return merged(base.value, over, path) if not base.is_reset else over
     place = path[2:] if path[:1] == ("services",) else ()
-    if place in _REPLACED:
+    if place in _REPLACED or place[:-1] in _PAIRS:  # among pairs, null replaces a value too
+        return over
+    if place == ("logging",) and _has_other_driver(base, over):
         return over
     if over is None:
         return base

@@ -1,11 +1,12 @@
 """Converts the services of a compose file from YAML to `Service`; each error names its line.
 
-Only what votesync acts on is read. What else docker compose knows is noted, so that no edit is dropped in silence.
+Only what votesync acts on is read. `ignored_keys` finds the rest, so that no edit is dropped in silence.
 """
 
 from __future__ import annotations
 
 import os
+import posixpath
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
@@ -15,16 +16,20 @@ from typing import Any, NoReturn, TypeVar
 from votesync_cli.durations import parse_duration
 from votesync_cli.project import merging
 from votesync_cli.project.document import FLATTEN, MEND, Document
+from votesync_cli.project.limits import MAX_PORTS
+from votesync_cli.project.ports import parse_ports
 from votesync_cli.project.scalars import spelled
-from votesync_cli.project.services import Build, Healthcheck, Mount, Port, Role, Service, own_role
+from votesync_cli.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, own_role
 from votesync_cli.project.sources import variables_of
 
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
+_SIZE = re.compile(r"(\d{1,19}(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
 _FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 _BOOLEANS = {"true": True, "yes": True, "on": True, "y": True, "false": False, "no": False, "off": False, "n": False}
-_PORT = re.compile(r"(?:(?:(?P<host>\[[0-9a-fA-F:]+\]|[0-9.]+):)?(?P<published>\d*):)?(?P<target>\d{1,5})(?:/tcp)?\Z")
+_REMOTE_CONTEXT = re.compile(r"[a-z][a-z-]+://|git@|github\.com/")
+_QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _MOUNT = re.compile(r"((?:[./~]|[A-Za-z]:[\\/])[^:]*):(/[^:]*)(?::([^:]*))?\Z")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*\Z")
+_UNLIMITED = -1
 
 T = TypeVar("T")
 
@@ -56,6 +61,16 @@ def _unique(value: Any) -> tuple[str, ...]:
     return tuple({item.partition("=")[0]: item for item in _texts(value)}.values())
 
 
+def _distinct(value: Any) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(_texts(value)))
+
+
+def shell_operator(command: Any) -> str:
+    """Return the first unquoted `;`, `&`, `|`, `<` or `>` of a command that is written as one string, or ""."""
+    match = re.search(r"[;&|<>]", _QUOTED.sub("", command)) if isinstance(command, str) else None
+    return match[0] if match else ""
+
+
 def _command(value: Any) -> tuple[str, ...]:
     if not isinstance(value, str):
         return _texts(value)
@@ -68,6 +83,8 @@ def _command(value: Any) -> tuple[str, ...]:
 def _seconds(value: Any) -> float:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value)
+    if value == "0":
+        return 0.0
     if (seconds := parse_duration(str(value).strip())) is None:
         raise ValueError("a duration such as 500ms or 1m30s")
     return seconds
@@ -79,7 +96,13 @@ def _number(value: Any) -> int:
     return int(value)
 
 
+def _process_limit(value: Any) -> int:
+    return _UNLIMITED if str(value) == str(_UNLIMITED) else _number(value)
+
+
 def _size(value: Any) -> int:
+    if str(value) == str(_UNLIMITED):
+        return 0  # what the Docker Engine takes for no limit
     match = _SIZE.match(str(value).strip())
     if isinstance(value, bool) or match is None:
         raise ValueError("a size such as 512m")
@@ -100,33 +123,38 @@ def _pairs(value: Any) -> dict[str, Any]:
     return mapping
 
 
-def _port(value: Any) -> Port:
-    if isinstance(value, dict) and value.get("protocol", "tcp") == "tcp":
-        value = f"{value.get('host_ip', '')}:{value.get('published', '')}:{value.get('target', '')}".lstrip(":")
-    match = _PORT.match(str(value))
-    if match is None or not 0 < int(match["target"]) < 65536 or int(match["published"] or 0) > 65535:
-        raise ValueError("a port such as 127.0.0.1:5000:5000")
-    return Port(int(match["target"]), int(match["published"] or 0), match["host"] or "")
-
-
 # Keys that become the field of `Service` with the same name as they are.
 _SIMPLE: dict[str, Callable[[Any], Any]] = {
     "command": _command,
     "image": _text,
     "user": _text,
     "cap_drop": _unique,
-    "security_opt": _texts,
+    "security_opt": _distinct,
     "tmpfs": _unique,
     "read_only": _boolean,
     "init": _boolean,
-    "pids_limit": _number,
+    "pids_limit": _process_limit,
     "mem_limit": _size,
     "stop_grace_period": _seconds,
     "restart": _text,
     "working_dir": _text,
+    "userns_mode": _text,
 }
-_READ = {*_SIMPLE, "build", "depends_on", "env_file", "environment", "healthcheck", "labels", "ports", "profiles", "volumes"}
-_DEFAULTS = {"networks": {"default": None}}  # as `docker compose config` writes them
+SERVICE_KEYS = frozenset(
+    {
+        *_SIMPLE,
+        "build",
+        "depends_on",
+        "env_file",
+        "environment",
+        "healthcheck",
+        "labels",
+        "logging",
+        "ports",
+        "profiles",
+        "volumes",
+    }
+)
 
 
 # --- one service ---
@@ -186,29 +214,27 @@ def read_service(source: Document, name: str, directory: Path, environment: Mapp
     if "extends" in raw:
         fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN)
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE.items()}
-    if not simple["image"]:
-        fields.fail("has no `image`")
-    mounts = fields.items("volumes", lambda item: _mount(item, directory))
+    build = _build(fields, directory, environment)
+    if not simple["image"] and build is None:
+        fields.fail("has no `image` and no `build`")
+    simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
+    mounts = fields.items("volumes", lambda item: _mount(item, directory, environment))
     variables = _environment(fields, directory, environment)
     return Service(
         name=name,
         role=(role := _role(fields, simple["command"] or (), variables)),
         id=_identity(fields, variables) if role != "links" else 0,
         environment=variables,
-        build=_build(fields, directory),
+        build=build,
         volumes=tuple({mount.target: mount for mount in mounts}.values()),
-        ports=tuple(dict.fromkeys(fields.items("ports", _port))),
+        ports=_ports(fields),
         labels={key: value or "" for key, value in fields.pairs("labels").items()},
         healthcheck=_healthcheck(fields.inner("healthcheck")),
-        depends_on=_depends_on(fields),
+        disables_healthcheck=_is_disabled(fields.inner("healthcheck")),
+        logging=_logging(fields.inner("logging")),
+        depends_on=_depends_on(fields, environment),
         **{"command": ()} | {key: value for key, value in simple.items() if value is not None},
     )
-
-
-def unread(source: Document, name: str) -> list[str]:
-    """The keys of a service that votesync does not act on."""
-    service = source.data["services"][name]
-    return [key for key in service if key not in _READ and service[key] != _DEFAULTS.get(key, ...)]
 
 
 def is_active(source: Document, name: str, environment: Mapping[str, str]) -> bool:
@@ -222,26 +248,35 @@ def is_active(source: Document, name: str, environment: Mapping[str, str]) -> bo
 
 
 def _environment(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> dict[str, str]:
-    """What a service is told: the variables of its files, then its own. One without a value is passed on if it is set."""
-    given = {name: environment.get(name) if value is None else value for name, value in fields.pairs("environment").items()}
-    own = {name: value for name, value in given.items() if value is not None}
-    variables: dict[str, str] = dict(own)
-    for path in _env_files(fields, directory):
+    """Return the variables of a service: those of its files, then its own. A null value unsets one of a file."""
+    given = fields.pairs("environment")
+    own = _filled_from(environment, given)
+    variables = dict(own)
+    for path in dict.fromkeys(_env_files(fields, directory, environment)):
         variables = variables_of(path, {**own, **environment}, variables)
-    return variables | own
+    return {name: value for name, value in (variables | own).items() if name in own or name not in given}
 
 
-def _env_files(fields: _Fields, directory: Path) -> Iterator[Path]:
-    value = fields.raw.get("env_file")
-    for place, item in enumerate([value] if isinstance(value, str | dict) else value or ()):
-        entry = item if isinstance(item, dict) else {"path": item}
-        if not isinstance(entry.get("path"), str) or "format" in entry:
-            fields.fail("votesync reads `env_file` only with paths of files that have NAME=value in each line", "env_file")
-        path = _path(entry["path"], directory)
-        if path.exists() or _boolean(entry.get("required", True)):
-            if not path.is_file():
-                fields.fail(f"there is no file {entry['path']}", "env_file", place)
+def _filled_from(environment: Mapping[str, str], given: Mapping[str, str | None]) -> dict[str, str]:
+    """Return the pairs, where a name without a value gets that of the environment, or is left out."""
+    filled = {name: environment.get(name) if value is None else value for name, value in given.items()}
+    return {name: value for name, value in filled.items() if value is not None}
+
+
+def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Iterator[Path]:
+    value = fields.raw.get("env_file") or []
+    for index, item in enumerate(value if isinstance(value, list) else [value]):
+        raw = item if isinstance(item, dict) else {"path": item}
+        entry = _Fields(fields.source, fields.service, (*fields.path, "env_file", index), raw)
+        if not isinstance(raw.get("path"), str):
+            entry.fail("`env_file` must be a path or a list of paths")
+        if "format" in raw:
+            entry.fail("votesync does not support `format` in `env_file`", "format", hint=FLATTEN)
+        path = _path(raw["path"], directory, environment)
+        if os.path.isfile(path):
             yield path
+        elif os.path.exists(path) or entry.get("required", _boolean) is not False:
+            entry.fail(f"there is no file {raw['path']}")
 
 
 def _role(fields: _Fields, command: tuple[str, ...], variables: Mapping[str, str]) -> Role:
@@ -262,49 +297,113 @@ def _identity(fields: _Fields, variables: Mapping[str, str]) -> int:
     return int(text)
 
 
-def _build(fields: _Fields, directory: Path) -> Build | None:
+def _ports(fields: _Fields) -> tuple[Port, ...]:
+    ports: dict[Port, None] = {}
+
+    def add(item: Any) -> None:
+        ports.update(dict.fromkeys(parse_ports(item)))
+        if len(ports) > MAX_PORTS:
+            fields.fail(f"it publishes more than {MAX_PORTS} ports", "ports")
+
+    fields.items("ports", add)
+    return tuple(ports)
+
+
+def _build(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Build | None:
     value = fields.raw.get("build")
-    if value is None or isinstance(value, str):
-        return Build(_path(value, directory)) if value else None
-    inner = fields.inner("build")
-    context = inner.get("context", _text) or fields.fail("`build` has no `context`", "build")
-    return Build(_path(context, directory), {key: item or "" for key, item in inner.pairs("args").items()})
+    if value is None or value == "":
+        return None
+    if isinstance(value, str):
+        build = _Fields(fields.source, fields.service, (*fields.path, "build"), {"context": value})
+    else:
+        build = fields.inner("build")
+    context = build.get("context", _text) or "."
+    if _REMOTE_CONTEXT.match(context):
+        hint = "Clone the repository, or build the image with `docker build` and name it under `image`."
+        build.fail("votesync builds only from a directory on this machine", "context", hint=hint)
+    if "dockerfile_inline" in build.raw:
+        build.fail("votesync does not support `dockerfile_inline`", "dockerfile_inline", hint="Move it to a Dockerfile.")
+    dockerfile = build.get("dockerfile", _text) or ""
+    return Build(
+        context=_path(context, directory, environment),
+        args=_filled_from(environment, build.pairs("args")),
+        dockerfile="" if dockerfile == "Dockerfile" else dockerfile,
+        stage=build.get("target", _text) or "",
+        network=build.get("network", _text) or "",
+    )
+
+
+def _logging(fields: _Fields) -> Logging | None:
+    if not fields.raw:
+        return None
+    options = {name: value or "" for name, value in fields.pairs("options").items()}
+    return Logging(fields.get("driver", _text) or "", options)
+
+
+def _health_test(fields: _Fields) -> tuple[str, ...]:
+    test = fields.raw.get("test")
+    if isinstance(test, str):
+        return "CMD-SHELL", test
+    return fields.get("test", _texts) or ()
+
+
+def _is_disabled(healthcheck: _Fields) -> bool:
+    return bool(healthcheck.get("disable", _boolean)) or _health_test(healthcheck)[:1] == ("NONE",)
 
 
 def _healthcheck(fields: _Fields) -> Healthcheck | None:
-    test = fields.raw.get("test")
-    words = ("CMD-SHELL", test) if isinstance(test, str) else fields.get("test", _texts) or ()
-    if not fields.raw or fields.get("disable", _boolean) or words[:1] == ("NONE",):
+    if not fields.raw or _is_disabled(fields):
         return None
-    if words[:1] not in {("CMD",), ("CMD-SHELL",)} or len(words) < 2:
-        fields.fail(f'`test` is {_shown(test)}, but it must be a list such as ["CMD", "python", …]', "test")
     readers = {"interval": _seconds, "timeout": _seconds, "start_period": _seconds, "retries": _number}
     given: dict[str, Any] = {key: value for key, convert in readers.items() if (value := fields.get(key, convert))}
-    return Healthcheck(words[1:] if words[0] == "CMD" else ("/bin/sh", "-c", words[1]), **given)
+    match _health_test(fields):
+        case ():
+            return Healthcheck((), **dict.fromkeys(readers, 0) | given)
+        case ("CMD", program, *arguments):
+            return Healthcheck((program, *arguments), **given)
+        case ("CMD-SHELL", line, *_):
+            return Healthcheck(("/bin/sh", "-c", line), **given)
+    return fields.fail(f'`test` is {_shown(fields.raw["test"])}, but it must be a list such as ["CMD", "python", …]', "test")
 
 
-def _depends_on(fields: _Fields) -> dict[str, str]:
-    value = fields.raw.get("depends_on")
-    if not isinstance(value, dict):
+def _depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the condition of each dependency, without optional ones that are not part of the project."""
+    if not isinstance(fields.raw.get("depends_on"), dict):
         return dict.fromkeys(fields.get("depends_on", _texts) or (), "service_started")
-    for name, how in value.items():
-        if not isinstance(how, dict):
-            fields.fail(f"{name} needs a `condition`", "depends_on", name)
-    return {name: str(how.get("condition", "service_started")) for name, how in value.items()}
+    dependencies = fields.inner("depends_on")
+    conditions = {}
+    for name, raw in dependencies.raw.items():
+        if not isinstance(raw, dict):
+            dependencies.fail(f"{name} needs a `condition`", name)
+        exists = name in fields.source.data["services"] and is_active(fields.source, name, environment)
+        if exists or dependencies.inner(name).get("required", _boolean) is not False:
+            conditions[name] = str(raw.get("condition", "service_started"))
+    return conditions
 
 
-def _mount(value: Any, directory: Path) -> Mount:
+def _mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:
     if isinstance(value, dict) and value.get("type") == "bind" and value.get("source") and value.get("target"):
-        return Mount(_path(str(value["source"]), directory), str(value["target"]), bool(value.get("read_only")))
-    match = _MOUNT.match(value) if isinstance(value, str) else None
-    if match is None:
+        source = str(value["source"])
+        target = str(value["target"])
+        try:
+            read_only = _boolean(value.get("read_only") or False)
+        except ValueError:
+            raise ValueError(f"one whose `read_only` is true or false, not {_shown(value['read_only'])}") from None
+    elif isinstance(value, str) and (match := _MOUNT.match(value)):
+        source = match[1]
+        target = match[2]
+        modes = [option for option in (match[3] or "").split(",") if option in {"ro", "rw"}]
+        read_only = modes[-1:] == ["ro"]
+    else:
         raise ValueError("directories on this machine, such as ./shared_data:/shared")
-    return Mount(_path(match[1], directory), match[2], "ro" in (match[3] or "").split(","))
+    return Mount(_path(source, directory, environment), posixpath.normpath(target), read_only)
 
 
-def _path(text: str, directory: Path) -> Path:
-    """An absolute path as compose makes it: links stay in it, since it is part of what compose compares."""
-    return Path(os.path.normpath(directory / Path(text).expanduser()))
+def _path(text: str, directory: Path, environment: Mapping[str, str]) -> Path:
+    """Return an absolute path as compose makes it: links stay in it, since it is part of what compose compares."""
+    if text.partition("/")[0] == "~" and os.name == "posix" and environment.get("HOME"):
+        text = environment["HOME"] + text[1:]
+    return Path(os.path.normpath(directory / os.path.expanduser(text)))
 
 
 def _shown(value: object) -> str:

@@ -12,6 +12,7 @@ _NAMED: dict[str, Scalar] = {"null": None, "true": True, "false": False}
 _WORDS = {form: value for word, value in _NAMED.items() for form in (word, word.capitalize(), word.upper())}
 _WORDS |= {"": None, "~": None}
 _INTEGER = re.compile(r"([-+]?)(?:0[xX]([0-9a-fA-F]+)|0[bB]([01]+)|0[oO]?([0-7]+)|(0|[1-9][0-9]*))")
+_LONGEST_NUMBER = 309  # digits; what does not fit into a float is a text for compose
 _BASES = (16, 2, 8, 10)
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _DATE = re.compile(r"(\d{4}-\d\d?-\d\d?)(?:([Tt ])(\d\d?:\d\d?:\d\d?)(\.\d+)?(Z|[-+]\d\d:\d\d)?)?", re.ASCII)
@@ -21,6 +22,8 @@ def plain(text: str) -> Scalar:
     """What a scalar without quotes stands for."""
     if text in _WORDS:
         return _WORDS[text]
+    if len(text) > _LONGEST_NUMBER:
+        return text
     if text in {"-0", "-0.0"}:
         return -0.0
     if (date := _DATE.fullmatch(text)) is not None and (shown := _shown_date(date)) is not None:

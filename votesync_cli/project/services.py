@@ -19,6 +19,15 @@ Role = Literal["links", "node", "client"]
 OUTPUT = "output.txt"
 JOURNAL_DIR = "journal"  # in a node's data directory
 
+# How Docker keeps the vote log of a service. Other drivers drop lines under load, or cannot be read back.
+LOG_DRIVER = "json-file"
+LOG_OPTIONS = {"max-size": "100m", "max-file": "5"}
+
+# Fields that released versions did not have. While they are empty they stay out of the hash, so that no service is recreated.
+_NEWER_FIELDS = frozenset(
+    {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Mount:
@@ -31,11 +40,15 @@ class Mount:
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """A port of the service that the host publishes; `published` 0 lets the engine choose."""
+    """A port of the service that the host publishes.
+
+    `published` 0 lets the engine choose any port; with `published_up_to`, it chooses one from `published` up to that.
+    """
 
     target: int
     published: int
     host: str = ""
+    published_up_to: int = 0
 
     @property
     def is_local(self) -> bool:
@@ -45,7 +58,10 @@ class Port:
 
 @dataclass(frozen=True, slots=True)
 class Healthcheck:
-    """How to check whether a service is healthy; `test` is the command without compose's leading `CMD`."""
+    """How to check whether a service is healthy; `test` is the command without compose's leading `CMD`.
+
+    What is empty or 0 is taken from the image.
+    """
 
     test: tuple[str, ...]
     interval: float = 30.0
@@ -56,10 +72,21 @@ class Healthcheck:
 
 @dataclass(frozen=True, slots=True)
 class Build:
-    """How to build an image: the directory of the context, and the build arguments."""
+    """How to build an image. `stage` is compose's `target`; empty texts stand for the defaults."""
 
     context: Path
     args: Mapping[str, str] = field(default_factory=dict)
+    dockerfile: str = ""
+    stage: str = ""
+    network: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Logging:
+    """The `logging` section of a service."""
+
+    driver: str
+    options: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +116,9 @@ class Service:
     stop_grace_period: float = 10.0
     restart: str = "no"
     working_dir: str = ""
+    logging: Logging | None = None
+    userns_mode: str = ""
+    disables_healthcheck: bool = False
 
     @property
     def title(self) -> str:
@@ -111,11 +141,10 @@ class Service:
 
         A client that runs is not recreated because nodes come or go: `NODES` is what a new one starts with.
         """
-        configuration = {name: value for name, value in asdict(self).items() if name != "depends_on"}
+        configuration = asdict(self, dict_factory=_without_empty_newer_fields)
+        del configuration["depends_on"]
         if self.role == "client":
             configuration["environment"] = {name: value for name, value in self.environment.items() if name != "NODES"}
-        if not self.working_dir:
-            del configuration["working_dir"]  # services from before there was one keep their hash
         # A directory is the same by all its names.
         return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolved).encode()).hexdigest()
 
@@ -150,6 +179,7 @@ class ComposeProject:
     settings: Mapping[str, Any] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     overrides: tuple[Path, ...] = ()
+    converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -282,6 +312,10 @@ class ComposeProject:
 def own_role(command: Sequence[str]) -> Role | None:
     """Which of votesync's own programs a command runs, if any."""
     return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
+
+
+def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
 
 
 def _resolved(path: Path) -> str:

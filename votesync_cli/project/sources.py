@@ -5,12 +5,14 @@ Except that the directories above are not searched, since `up` would change what
 
 from __future__ import annotations
 
+import codecs
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import ComposeFileError, EnvironmentFault
+from votesync_cli.project.limits import MAX_FILE_BYTES, SIMPLIFY
 from votesync_cli.project.variables import read_variables
 
 DEFAULT_FILE = "compose.yml"  # what votesync writes where there is none
@@ -21,6 +23,7 @@ OVERRIDES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
+UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +62,11 @@ def find(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
     if not files:
         there, over = ([here / name for name in names if (here / name).exists()] for names in (FILE_NAMES, OVERRIDES))
         files = [*(there or [here / DEFAULT_FILE])[:1], *over[:1]]
-        if len(there) > 1:
-            note = f"{there[1].name} is ignored, because docker compose prefers {there[0].name}."
+        note = " ".join(
+            f"{found[1].name} is ignored, because docker compose prefers {found[0].name}."
+            for found in (there, over)
+            if len(found) > 1
+        )
     return ComposeSources(tuple(files), _with_files(variables, files[0].parent), note)
 
 
@@ -95,6 +101,28 @@ def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str
     Raises: ComposeFileError, EnvironmentFault.
     """
     try:
-        return read_variables(path.read_text(encoding="utf-8", errors="surrogateescape"), path.name, environment.get, before)
+        data = read_bytes(path)
     except OSError as error:
         raise EnvironmentFault(f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or remove it.") from None
+    if data.startswith(UTF16_MARKS) or b"\0" in data:
+        problem = "the file is UTF-16 or binary, which docker compose cannot read either."
+        raise ComposeFileError(path.name, 1, problem, "Save it as UTF-8.")
+    text = unify_line_ends(data.decode("utf-8", "surrogateescape"))
+    return read_variables(text, path.name, environment.get, before)
+
+
+def read_bytes(path: Path) -> bytes:
+    """Return the content of a compose file or a file of variables.
+
+    Raises: ComposeFileError if it is too large, OSError.
+    """
+    with path.open("rb") as file:
+        data = file.read(MAX_FILE_BYTES + 1)
+    if len(data) > MAX_FILE_BYTES:
+        raise ComposeFileError(path.name, 1, f"the file is larger than {MAX_FILE_BYTES >> 20} MiB.", SIMPLIFY)
+    return data
+
+
+def unify_line_ends(text: str) -> str:
+    """Return the text with the line ends of Linux."""
+    return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -6,10 +6,12 @@ import re
 from collections.abc import Callable, Mapping
 
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.project.limits import MAX_CHARACTERS, MAX_DEPTH, SIMPLIFY, TOO_MUCH_TEXT
 
 Lookup = Callable[[str], str | None]
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_BRACE = re.compile(r"[{}]")
 _HOW = re.compile(r":?[-+?]")
 _BLANK = " \t\v\f\r\x85\xa0"  # a line break is none
 _KEY = re.compile(rf"(?:export[{_BLANK}]+)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
@@ -27,56 +29,69 @@ class Unset(Exception):
         self.name = name
 
 
-def substituted(text: str, lookup: Lookup) -> str:
-    """The text with its variables replaced. A `$` before anything but a name, a brace or another `$` stays.
+class TooLarge(ValueError):
+    """Variables are nested too deeply, or expand to too much text."""
 
-    Raises: Unset, ValueError for braces that are no variable.
+
+def substituted(text: str, lookup: Lookup, on_unset: Callable[[str], object] | None = None) -> str:
+    """Return the text with its variables replaced. A `$` before anything but a name, a brace or another `$` stays.
+
+    `on_unset` is called with the name of each variable that is not set and has no default.
+    Raises: Unset, TooLarge, ValueError for braces that are no variable.
     """
-    done, at = [], 0
-    while (start := text.find("$", at)) >= 0:
-        done.append(text[at:start])
-        name = _NAME.match(text, start + 1)
-        if text.startswith("$$", start):
-            value, at = "$", start + 2
-        elif text.startswith("${", start):
-            end = _closing(text, start + 1)
-            value, at = _expanded(text[start + 2 : end], lookup), end + 1
-        elif name is not None:
-            value, at = lookup(name[0]) or "", name.end()
+    parts = []
+    length = 0
+    position = 0
+    while (start := text.find("$", position)) >= 0:
+        parts.append(text[position:start])
+        if text.startswith("${", start):
+            end = _find_closing_brace(text, start + 1)
+            value = _expand(text[start + 2 : end], lookup, on_unset)
+            position = end + 1
+        elif name := _NAME.match(text, start + 1):
+            value = _expand(name[0], lookup, on_unset)
+            position = name.end()
         else:
-            value, at = "$", start + 1
-        done.append(value)
-    return "".join((*done, text[at:]))
+            value = "$"
+            position = start + 2 if text.startswith("$$", start) else start + 1
+        parts.append(value)
+        length += len(value)
+        if length > MAX_CHARACTERS:
+            raise TooLarge(TOO_MUCH_TEXT)
+    return "".join((*parts, text[position:]))
 
 
-def _closing(text: str, start: int) -> int:
-    """Where the brace at `start` is closed."""
+def _find_closing_brace(text: str, start: int) -> int:
     depth = 0
-    for at in range(start, len(text)):
-        depth += {"{": 1, "}": -1}.get(text[at], 0)
-        if not depth:
-            return at
+    for brace in _BRACE.finditer(text, start):
+        depth += 1 if brace[0] == "{" else -1
+        if depth == 0:
+            return brace.start()
+        if depth > MAX_DEPTH:
+            raise TooLarge(f"variables are nested more than {MAX_DEPTH} levels deep")
     raise ValueError("a `${` is not closed")
 
 
-def _expanded(inner: str, lookup: Lookup) -> str:
-    """What `${inner}` stands for. Its word is only looked at if it is needed."""
+def _expand(inner: str, lookup: Lookup, on_unset: Callable[[str], object] | None) -> str:
+    """Return what `${inner}` stands for. The word after the operator is only expanded if it is needed."""
     name = _NAME.match(inner)
-    how = _HOW.match(inner, name.end()) if name is not None else None
-    if name is None or (how is None and name.end() < len(inner)):
+    operator = _HOW.match(inner, name.end()) if name is not None else None
+    if name is None or (operator is None and name.end() < len(inner)):
         raise ValueError(f"${{{inner}}} is no variable")
-    replacement = lookup(name[0])
-    if how is None:
-        return replacement or ""
-    word, is_there = inner[how.end() :], bool(replacement) if how[0].startswith(":") else replacement is not None
-    match how[0][-1]:
-        case "+":
-            return substituted(word, lookup) if is_there else ""
-        case "-":
-            return replacement or "" if is_there else substituted(word, lookup)
-    if not is_there:
-        raise Unset(name[0], substituted(word, lookup))
-    return replacement or ""
+    value = lookup(name[0])
+    if operator is None:
+        if value is None and on_unset is not None:
+            on_unset(name[0])
+        return value or ""
+    word = inner[operator.end() :]
+    is_set = bool(value) if operator[0].startswith(":") else value is not None
+    if operator[0].endswith("+"):
+        return substituted(word, lookup, on_unset) if is_set else ""
+    if is_set:
+        return value or ""
+    if operator[0].endswith("-"):
+        return substituted(word, lookup, on_unset)
+    raise Unset(name[0], substituted(word, lookup))
 
 
 def read_variables(text: str, file: str, lookup: Lookup, before: Mapping[str, str]) -> dict[str, str]:
@@ -89,14 +104,17 @@ def read_variables(text: str, file: str, lookup: Lookup, before: Mapping[str, st
     def value_of(name: str) -> str | None:
         return variables.get(name) if (value := lookup(name)) is None else value
 
-    text, at = text.removeprefix("\ufeff"), 0
+    def error_at(position: int, problem: str, hint: str = _NOR_COMPOSE) -> ComposeFileError:
+        return ComposeFileError(file, text.count("\n", 0, position) + 1, f"{problem}.", hint)
+
+    text = text.removeprefix("\ufeff")
+    at = 0
+    characters = 0
     while gap := _GAP.match(text, at):
-        at = gap.end()
-        key = _KEY.match(text, at)
+        key = _KEY.match(text, gap.end())
         name = key[1].rstrip() if key is not None else ""
-        line = text.count("\n", 0, at) + 1
         if key is None or any(blank in name for blank in _BLANK):
-            raise ComposeFileError(file, line, "this is not NAME=value.", _NOR_COMPOSE)
+            raise error_at(gap.end(), "this is not NAME=value")
         at = key.end()
         if key[2] not in {"=", ":"}:  # a name alone passes on what is set
             if (value := lookup(name)) is not None:
@@ -105,7 +123,10 @@ def read_variables(text: str, file: str, lookup: Lookup, before: Mapping[str, st
         try:
             variables[name], at = _value(text, at, value_of)
         except (Unset, ValueError) as error:
-            raise ComposeFileError(file, line, f"{error}.", _NOR_COMPOSE) from None
+            raise error_at(gap.end(), str(error), SIMPLIFY if isinstance(error, TooLarge) else _NOR_COMPOSE) from None
+        characters += len(variables[name])
+        if characters > MAX_CHARACTERS:
+            raise error_at(gap.end(), TOO_MUCH_TEXT, SIMPLIFY)
     return variables
 
 

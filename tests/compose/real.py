@@ -1,0 +1,64 @@
+"""Asks the real docker compose about the cases. `python -m tests.compose.real` records its answers."""
+
+import json
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+from tests.compose.cases import CASES
+
+ANSWERS = Path(__file__).with_name("answers.json")
+FETCHED = Path(__file__).resolve().parents[2] / ".compose" / "bin" / "docker-compose"
+
+
+def find_compose():
+    """The command of a docker compose 2 or later: the one in COMPOSE, the one that fetch.sh installs, or Docker's plugin."""
+    if os.environ.get("COMPOSE"):
+        return [os.environ["COMPOSE"]]
+    for command in ([str(FETCHED)], ["docker", "compose"]):
+        try:
+            subprocess.run([*command, "version"], capture_output=True, check=True)
+        except (OSError, subprocess.CalledProcessError):
+            continue
+        return command
+    return None
+
+
+def project_directory(parent):
+    """A new directory for a case. Its name is the name of the project."""
+    directory = parent / "project"
+    directory.mkdir()
+    return directory
+
+
+def ask_compose(command, case, parent):
+    """The project's name and its service as `docker compose config` prints them, or None if compose refuses the files.
+
+    Paths below `parent` begin with /cases instead.
+    """
+    directory = project_directory(parent)
+    environment = {"PATH": os.environ["PATH"], "DOCKER_CONFIG": str(Path.home() / ".docker"), **case.write(directory)}
+    words = [*command, "config", "--format", "json"]
+    done = subprocess.run(words, cwd=directory, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        return None
+    project = json.loads(done.stdout.replace("$$", "$").replace(str(parent), "/cases"))
+    return {"name": project["name"], **project["services"]["a"]}
+
+
+def record_answers():
+    """Write answers.json, one case in each line."""
+    command = find_compose()
+    if command is None:
+        raise SystemExit("docker compose 2 or later is not installed: bash tests/compose/fetch.sh")
+    lines = []
+    for name, case in CASES.items():
+        with tempfile.TemporaryDirectory() as parent:
+            answer = ask_compose(command, case, Path(parent))
+        lines.append(f"{json.dumps(name)}: {json.dumps(answer, sort_keys=True)}")
+    ANSWERS.write_text("{\n" + ",\n".join(lines) + "\n}\n", "utf-8")
+
+
+if __name__ == "__main__":
+    record_answers()

@@ -1,0 +1,68 @@
+"""Finds what a service of a compose file says and votesync does not act on, so that nothing is dropped without a note."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from votesync_cli.project.merging import Path
+from votesync_cli.project.reader import SERVICE_KEYS, shell_operator
+from votesync_cli.project.services import LOG_DRIVER, Service
+
+# The keys that are read inside other keys. Those of a port that are left over only describe it.
+_INNER_KEYS: Mapping[str, frozenset[str]] = {
+    "build": frozenset({"context", "args", "dockerfile", "target", "network"}),
+    "healthcheck": frozenset({"test", "disable", "interval", "timeout", "start_period", "retries"}),
+    "logging": frozenset({"driver", "options"}),
+    "ports": frozenset({"target", "published", "host_ip", "protocol", "mode", "name", "app_protocol"}),
+    "volumes": frozenset({"type", "source", "target", "read_only", "bind"}),
+    "volumes.bind": frozenset({"create_host_path"}),
+}
+_DEFAULT_NETWORK: tuple[object, ...] = (["default"], {"default": None}, {"default": {}})
+
+
+def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[Path, str]]:
+    """Yield a path within the service and a sentence for each thing that does not work as the file suggests."""
+    for key, value in raw.items():
+        if key in SERVICE_KEYS:
+            yield from _ignored_inside(value, (key,))
+        elif not key.startswith("x-") and not (key == "networks" and value in _DEFAULT_NETWORK):
+            yield (key,), f"votesync ignores `{key}`."
+    yield from _ignored_mount_options(raw.get("volumes") or ())
+    yield from _ignored_restarts(raw.get("depends_on"))
+    if operator := shell_operator(raw.get("command")):
+        yield ("command",), f"no shell runs `command`: votesync passes `{operator}` on, docker compose drops the rest."
+    if service.logging is not None and service.logging.driver not in {"", LOG_DRIVER}:
+        problem = f"the log driver {service.logging.driver} may lose votes that `tail` and `verify` need"
+        yield ("logging", "driver"), f"{problem}; {LOG_DRIVER} keeps them."
+
+
+def _ignored_inside(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
+    name = ".".join(step for step in path if isinstance(step, str))
+    if name not in _INNER_KEYS:
+        return
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _ignored_inside(item, (*path, index))
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            if key in _INNER_KEYS[name]:
+                yield from _ignored_inside(item, (*path, key))
+            elif not key.startswith("x-"):
+                yield (*path, key), f"votesync ignores `{name}.{key}`."
+
+
+def _ignored_mount_options(volumes: Any) -> Iterator[tuple[Path, str]]:
+    for index, volume in enumerate(volumes):
+        # The options follow the target, which is the only part that begins with a slash after a colon.
+        options = volume.rpartition(":/")[2].partition(":")[2] if isinstance(volume, str) else ""
+        for option in options.split(","):
+            if option not in {"", "ro", "rw"}:
+                yield ("volumes", index), f"votesync ignores the option `{option}` of a volume."
+
+
+def _ignored_restarts(depends_on: Any) -> Iterator[tuple[Path, str]]:
+    if isinstance(depends_on, dict):
+        for name, dependency in depends_on.items():
+            if dependency.get("restart"):
+                yield ("depends_on", name, "restart"), "votesync ignores `depends_on.restart`."
