@@ -44,6 +44,10 @@ install_packages() {
   ((EUID == 0)) || die "these packages are missing and only root can install them: ${missing[*]}"
   say "installing ${missing[*]}"
   update_package_lists
+  if [[ " ${missing[*]} " == *" openssh-server "* ]]; then
+    # The tests start their own sshd on loopback. Debian's service would listen on every address.
+    mkdir -p /etc/ssh && touch /etc/ssh/sshd_not_to_be_run
+  fi
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
     -o Acquire::Retries=3 -o DPkg::Lock::Timeout=300 -o Dpkg::Use-Pty=0 \
     "${missing[@]}" </dev/null >/dev/null

@@ -84,18 +84,6 @@ def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
             os.unlink(path)
 
 
-def engine_path(path: os.PathLike[str]) -> str:
-    """A directory of this machine as a Docker Engine finds it.
-
-    Docker Desktop knows the drives of Windows. For an engine in WSL or elsewhere, COMPOSE_CONVERT_WINDOWS_PATHS=1 turns
-    `C:\\lab` into `/c/lab`, as it does for docker compose.
-    """
-    drive, rest = os.path.splitdrive(os.fspath(path))
-    if drive[1:] != ":" or os.environ.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() not in {"1", "true", "yes", "y", "on"}:
-        return drive + rest
-    return f"/{drive[0].lower()}{rest.replace(os.sep, '/')}"
-
-
 def disk_space(status: os.stat_result) -> int:
     """Bytes that a file takes on the disk, as far as the system says."""
     blocks = getattr(status, "st_blocks", None)

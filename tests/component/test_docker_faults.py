@@ -14,7 +14,7 @@ import pytest
 from tests.cli import python, votesync
 from tests.component.docker_api import FakeDocker
 from votesync_cli.engines.docker.connection import other_machine
-from votesync_cli.engines.docker.create import create_request
+from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
 from votesync_cli.engines.docker.fitness import unfit
 from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
@@ -281,11 +281,12 @@ def test_an_engine_on_another_machine_is_recognized(monkeypatch, host, is_other)
 
 def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
     old, new = mounting(tmp_path, user="1000:1000"), mounting(tmp_path, user="0:0", security_opt=("label=disable",))
-    user, label = unfit(old, rootless=True, selinux=True)
+    strict = Isolation(rootless=True, selinux=True)
+    user, label = unfit(old, strict)
     assert "`user` from 1000:1000" in user
     assert "label=disable" in label
-    assert list(unfit(new, rootless=True, selinux=True)) == list(unfit(old, rootless=False, selinux=False)) == []
-    request = create_request(old, old.nodes[0], image_id="", compose_hash="", rootless=True, selinux=True)
+    assert list(unfit(new, strict)) == list(unfit(old, Isolation())) == []
+    request = create_request(old, old.nodes[0], strict, image_id="", compose_hash="")
     assert (request["User"], request["HostConfig"]["SecurityOpt"]) == ("0:0", ["label=disable"])
 
 

@@ -10,17 +10,21 @@ from urllib.parse import urlsplit
 
 import docker
 from docker.api.client import APIClient
+from docker.auth import load_config
 from docker.context import ContextAPI
 from docker.errors import DockerException
+from docker.utils.config import find_config_file
 
 from node_runtime import platform
-from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_error
+from votesync_cli.engines.docker.logins import tolerate_failing_helpers
+from votesync_cli.engines.docker.sdk_errors import LOCAL, translated
+from votesync_cli.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault
 
 _INTRODUCTION = 20.0  # seconds for an engine that is there to describe itself: Podman asks its helpers for their versions
 _ANY = "1.41"  # no version is needed to ask whether an engine is there
 _THIS_MACHINE = {None, "localhost", "127.0.0.1", "::1"}
-_OVER_SSH = "http+docker://ssh"
+_LOGIN = 60  # seconds for ssh to log in, during which it may ask for a passphrase
 _PATIENCE = 120  # seconds for an answer, once the engine has given its first; a busy machine starts containers slowly
 
 NAMED_PIPE = "http+docker://localnpipe"  # what the SDK calls the address of a Docker Desktop on Windows
@@ -32,28 +36,31 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
 
     Raises: EnvironmentFault that says why there is none.
     """
-    where = os.environ.get("DOCKER_HOST", "")
+    _check_config_file()
+    address = engine_address()
     try:
-        _check_context()
-        first = docker.from_env(version=_ANY, timeout=math.ceil(timeout), use_ssh_client=True).api
-        if first.base_url != _OVER_SSH:  # else this would be a second login
-            first.get(f"{first.base_url}/_ping", timeout=first.timeout).close()
-            timeout = max(timeout, _INTRODUCTION)
-        first.close()
-        api = docker.from_env(timeout=math.ceil(timeout), use_ssh_client=True).api
-        where = where or str(api.base_url).replace("http+docker://localhost", _USUAL).replace(NAMED_PIPE, _USUAL)
-        info = api.info()
-    except (DockerException, OSError, ValueError) as error:
-        why = fault_from_error(error, "answer", where or _USUAL)
-        if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in why.message:
-            why = EnvironmentFault(why.message, f"{why.hint} DOCKER_HOST points there.")
-        raise why from None
+        with translated("answer", address=address or _USUAL):
+            api = _connect(address, timeout)
+            info = api.info()
+    except EnvironmentFault as error:
+        if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in error.message:
+            raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
+        raise
+    tolerate_failing_helpers(api)
     api.timeout = _PATIENCE
     return api, info
 
 
+def _connect(address: str, timeout: float) -> APIClient:
+    if address.startswith("ssh://"):
+        return connect_over_ssh(address, version=_ANY, timeout=_LOGIN)
+    with docker.from_env(version=_ANY, timeout=math.ceil(timeout)).api as first:
+        first.get(f"{first.base_url}/_ping", timeout=first.timeout).close()
+    return docker.from_env(timeout=math.ceil(max(timeout, _INTRODUCTION))).api
+
+
 def says(info: Mapping[str, Any], feature: str) -> bool:
-    """Whether an engine says of itself that it has this: `rootless`, `selinux`."""
+    """Whether an engine says of itself that it has this: `rootless`, `selinux`, `userns`."""
     if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 says it only here
         return True
     return any(feature in str(option) for option in info.get("SecurityOptions") or ())
@@ -61,18 +68,36 @@ def says(info: Mapping[str, Any], feature: str) -> bool:
 
 def other_machine() -> str:
     """The address of the engine if it is on another machine, or ""."""
-    context = None if os.environ.get("DOCKER_HOST") else ContextAPI.get_context(os.environ.get("DOCKER_CONTEXT") or None)
-    address = os.environ.get("DOCKER_HOST") or str(getattr(context, "Host", None) or "")
+    address = engine_address()
     parts = urlsplit(address)
     return address if parts.scheme in {"ssh", "tcp", "http", "https"} and parts.hostname not in _THIS_MACHINE else ""
 
 
-def _check_context() -> None:
-    """Check that the context which the docker command would use exists: the SDK would silently use the default engine.
+def engine_address() -> str:
+    """Return DOCKER_HOST or the address of the docker command's context; "" for the default engine.
+
+    Raises: EnvironmentFault if the context does not exist, where the SDK would silently use the default engine.
+    """
+    if address := os.environ.get("DOCKER_HOST", "").strip():
+        return address
+    name = os.environ.get("DOCKER_CONTEXT", "")
+    with translated("read its context"):
+        context = ContextAPI.get_context(name)
+        if context is not None:
+            return "" if context.name == "default" else str(context.Host or "")
+    way = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it" if name else "Run `docker context use default`"
+    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{way}, {LOCAL}.")
+
+
+def _check_config_file() -> None:
+    """Check that the SDK can read the docker command's config.json; its own error would not name the file.
 
     Raises: EnvironmentFault.
     """
-    name = os.environ.get("DOCKER_CONTEXT", "")
-    if not os.environ.get("DOCKER_HOST") and ContextAPI.get_context(name) is None:
-        way = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it" if name else "Run `docker context use default`"
-        raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{way}, {LOCAL}.")
+    try:
+        load_config()
+    except (DockerException, ValueError, AttributeError, TypeError) as error:
+        raise EnvironmentFault(
+            f"Docker's configuration {find_config_file()!s} is invalid: {str(error).rstrip('.')}.",
+            f"Fix or remove that file, {LOCAL}.",
+        ) from None

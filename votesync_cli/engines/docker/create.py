@@ -7,59 +7,77 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import PurePath
 from typing import Any
 
-from node_runtime import platform
 from votesync_cli.engines.base import ENDED, Observed
 from votesync_cli.engines.docker import labels
-from votesync_cli.project.services import ComposeProject, Healthcheck, Service, own_role
+from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Healthcheck, Logging, Port, Service, own_role
 
 UNLABELLED = "label=disable"
+HOST_USERS = "host"  # the `userns_mode` in which a container has the user ids of this machine
 SECOND = 1_000_000_000  # nanoseconds
 _KILLED = 137  # the exit code of SIGKILL
 
 
-def create_request(
-    project: ComposeProject,
-    service: Service,
-    *,
-    image_id: str,
-    compose_hash: str,
-    rootless: bool = False,
-    selinux: bool = False,
-) -> dict[str, Any]:
-    """The body of `POST /containers/create`.
+@dataclass(frozen=True, slots=True)
+class Isolation:
+    """How an engine separates containers from the user's files, which the services have to write to.
 
-    In a rootless engine, root in the container is the invoking user outside, and no other user in it can write to that
-    user's directories. So there the service runs as root. With SELinux, containers may only touch files that have a label for
-    them, which ours are not to get: they are also the user's.
+    `rootless`: root in the container is the invoking user outside, and no other user in it can write to that user's
+    directories. So the services run as root. `selinux`: containers may only touch files that have a label for them, which
+    ours are not to get, since they are also the user's. `remaps_users` (userns-remap): no user in a container is the
+    invoking one, so the services keep the user ids of this machine.
     """
+
+    rootless: bool = False
+    selinux: bool = False
+    remaps_users: bool = False
+
+
+def create_request(
+    project: ComposeProject, service: Service, isolation: Isolation, *, image_id: str, compose_hash: str
+) -> dict[str, Any]:
+    """Return the body of `POST /containers/create`."""
     return {
         "Image": service.image,
         **({"Cmd": list(service.command)} if service.command else {}),
         **({"WorkingDir": service.working_dir} if service.working_dir else {}),
         "Env": [f"{name}={value}" for name, value in service.environment.items()],
-        "User": "0:0" if rootless else service.user,
+        "User": "0:0" if isolation.rootless else service.user,
         "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
         "ExposedPorts": {f"{port.target}/tcp": {} for port in service.ports},
         "StopTimeout": math.ceil(service.stop_grace_period),
-        "HostConfig": _host_config(project, service) | {"SecurityOpt": _security(service, selinux=selinux)},
+        "HostConfig": _host_config(project, service, isolation),
         "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name]}}},
         **({"Healthcheck": _health(service.healthcheck)} if service.healthcheck is not None else {}),
+        **({"Healthcheck": {"Test": ["NONE"]}} if service.disables_healthcheck else {}),
     }
 
 
-def _host_config(project: ComposeProject, service: Service) -> dict[str, Any]:
+def engine_path(project: ComposeProject, path: PurePath) -> str:
+    """Return a directory of this machine as the engine finds it.
+
+    Docker Desktop knows the drives of Windows. For an engine in WSL or elsewhere, COMPOSE_CONVERT_WINDOWS_PATHS=1 turns
+    `C:\\lab` into `/c/lab`, as it does for docker compose.
+    """
+    if project.converts_windows_paths and path.drive.endswith(":"):
+        return "/".join(("", path.drive[0].lower(), *path.parts[1:]))
+    return str(path)
+
+
+def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:
     name, _, retries = service.restart.partition(":")
     bindings: dict[str, list[dict[str, str]]] = {}
     for port in service.ports:
-        binding = {"HostIp": port.host.strip("[]"), "HostPort": str(port.published or "")}
+        binding = {"HostIp": port.host.strip("[]"), "HostPort": _host_ports(port)}
         bindings.setdefault(f"{port.target}/tcp", []).append(binding)
     return {
         "NetworkMode": labels.network_name(project),
         # As a mount, not as a bind: a source that does not exist is then an error, not a new directory of root's.
         "Mounts": [
-            {"Type": "bind", "Source": platform.engine_path(mount.source), "Target": mount.target, "ReadOnly": mount.read_only}
+            {"Type": "bind", "Source": engine_path(project, mount.source), "Target": mount.target, "ReadOnly": mount.read_only}
             for mount in service.volumes
         ],
         "Tmpfs": {path: options for path, _, options in (item.partition(":") for item in service.tmpfs)},
@@ -68,9 +86,26 @@ def _host_config(project: ComposeProject, service: Service) -> dict[str, Any]:
         "ReadonlyRootfs": service.read_only,
         "Init": service.init,
         "CapDrop": list(service.cap_drop),
+        "SecurityOpt": _security(service, selinux=isolation.selinux),
+        "UsernsMode": service.userns_mode or (HOST_USERS if isolation.remaps_users else ""),
+        "LogConfig": _log_config(service.logging),
         **({"PidsLimit": service.pids_limit} if service.pids_limit is not None else {}),
         **({"Memory": service.mem_limit} if service.mem_limit is not None else {}),
     }
+
+
+def _host_ports(port: Port) -> str:
+    if port.published_up_to:
+        return f"{port.published}-{port.published_up_to}"
+    return str(port.published or "")
+
+
+def _log_config(logging: Logging | None) -> dict[str, Any]:
+    """Return the log driver and its options. The engine's defaults may drop lines or have no bound, so they never apply."""
+    logging = logging or Logging("", {})
+    if logging.driver in {"", LOG_DRIVER}:
+        return {"Type": LOG_DRIVER, "Config": {**LOG_OPTIONS, **logging.options}}
+    return {"Type": logging.driver, "Config": dict(logging.options)}
 
 
 def is_labelled(service: Service) -> bool:
@@ -84,7 +119,7 @@ def _security(service: Service, *, selinux: bool) -> list[str]:
 
 def _health(check: Healthcheck) -> dict[str, Any]:
     return {
-        "Test": ["CMD", *check.test],
+        "Test": ["CMD", *check.test] if check.test else [],
         "Interval": round(check.interval * SECOND),
         "Timeout": round(check.timeout * SECOND),
         "StartPeriod": round(check.start_period * SECOND),
@@ -140,6 +175,8 @@ def _client_address(
     network = inspected.get("NetworkSettings") or {}
     for binding in (network.get("Ports") or {}).get(f"{port}/tcp") or ():
         host = binding.get("HostIp") or "127.0.0.1"
-        return f"{'127.0.0.1' if host in {'0.0.0.0', '::'} else host}:{binding['HostPort']}"
+        if host in {"0.0.0.0", "::"}:
+            host = "127.0.0.1"
+        return f"[{host}]:{binding['HostPort']}" if ":" in host else f"{host}:{binding['HostPort']}"
     address = ((network.get("Networks") or {}).get(labels.network_name(project)) or {}).get("IPAddress")
     return f"{address}:{port}" if reachable and address and port else None

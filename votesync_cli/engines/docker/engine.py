@@ -15,7 +15,7 @@ from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
 from votesync_cli.engines.docker.connection import open_api, says
-from votesync_cli.engines.docker.create import create_request, observed
+from votesync_cli.engines.docker.create import Isolation, create_request, observed
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside, run_in
 from votesync_cli.engines.docker.fitness import check_mounts, unfit
 from votesync_cli.engines.docker.image import ensure_images, find_image
@@ -40,9 +40,11 @@ class DockerEngine(Engine):
 
     name = "docker"
 
-    def __init__(self, api: APIClient, *, rootless: bool, own_kernel: bool, selinux: bool = False) -> None:
+    def __init__(
+        self, api: APIClient, *, rootless: bool, own_kernel: bool, selinux: bool = False, remaps_users: bool = False
+    ) -> None:
         """`own_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
-        self._selinux = selinux
+        self._isolation = Isolation(rootless, selinux, remaps_users)
         self._api: Any = api  # the stubs have no types for much of it
         self.rootless = rootless
         self._own_kernel = own_kernel
@@ -58,7 +60,13 @@ class DockerEngine(Engine):
         api, info = open_api(timeout)
         desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
         own_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
-        return cls(api, rootless=says(info, "rootless"), own_kernel=own_kernel, selinux=says(info, "selinux"))
+        return cls(
+            api,
+            rootless=says(info, "rootless"),
+            own_kernel=own_kernel,
+            selinux=says(info, "selinux"),
+            remaps_users=says(info, "name=userns"),
+        )
 
     def close(self) -> None:
         self._api.close()
@@ -75,7 +83,7 @@ class DockerEngine(Engine):
         self._refuse_namesake(project)
         check_mounts(self._api, project)
         if not self._summaries(project):
-            for line in unfit(project, rootless=self.rootless, selinux=self._selinux):
+            for line in unfit(project, self._isolation):
                 say(line)
         ensure_images(self._api, project)
         if not self._networks(project):
@@ -94,9 +102,7 @@ class DockerEngine(Engine):
                 f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
             )
         compose_hash = next(iter(self._hashes(project, service.name)), service.config_hash)
-        request = create_request(
-            project, service, image_id=image["Id"], compose_hash=compose_hash, rootless=self.rootless, selinux=self._selinux
-        )
+        request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
         name = labels.container_name(project, service)
         if self._summaries(project, [service.name]):
             raise already_exists(service.name)

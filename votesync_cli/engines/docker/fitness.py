@@ -8,7 +8,7 @@ from docker.api.client import APIClient
 from docker.errors import APIError, ImageNotFound
 
 from votesync_cli.engines.docker.connection import other_machine
-from votesync_cli.engines.docker.create import UNLABELLED, is_labelled
+from votesync_cli.engines.docker.create import HOST_USERS, UNLABELLED, Isolation, engine_path, is_labelled
 from votesync_cli.engines.docker.sdk_errors import LOCAL, recognized_fault, translated
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject
@@ -23,7 +23,7 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
     It looks at them before it looks for the image of a new container, so it is asked for one whose image does not exist.
     Podman looks for the image first, and complains later. Raises: EnvironmentFault.
     """
-    sources = sorted({str(mount.source) for service in project.services for mount in service.volumes})
+    sources = sorted({engine_path(project, mount.source) for service in project.services for mount in service.volumes})
     mounts = [{"Type": "bind", "Source": source, "Target": f"/{place}"} for place, source in enumerate(sources)]
     with translated("look at the project's directories"):
         try:
@@ -42,11 +42,14 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
             raise reason from None
 
 
-def unfit(project: ComposeProject, *, rootless: bool, selinux: bool) -> Iterator[str]:
+def unfit(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
     """What plain `docker compose up` would stumble over in this file; votesync itself makes up for it."""
     by_hand = f"Plain `docker compose up` could not write here: in {project.file.name}, "
     user = next((service.user for service in project.services if service.user not in _ROOT), None)
-    if rootless and user is not None:
+    if isolation.rootless and user is not None:
         yield f'{by_hand}change `user` from {user} to "0:0", which is you in a rootless engine.'
-    if selinux and not all(map(is_labelled, project.services)):
+    if isolation.selinux and not all(map(is_labelled, project.services)):
         yield f"{by_hand}add {UNLABELLED} to `security_opt`, because of SELinux."
+    if isolation.remaps_users and not all(service.userns_mode for service in project.services):
+        yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
+        yield f"{by_hand}add `userns_mode: {HOST_USERS}` next to each `user`."

@@ -1,13 +1,13 @@
 """The image that the services run: built from the build context unless it is up to date.
 
-This needs a network only if the base image has to be pulled; the build runs without one.
+This needs a network only if the base image has to be pulled; votesync's own Dockerfile is built without one.
 """
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Mapping
-from pathlib import Path
 from textwrap import shorten
 from typing import Any, cast
 
@@ -22,7 +22,8 @@ from votesync_cli.engines.docker.build_context import (
     labelled_content,
     read_context,
 )
-from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_text, recognized_fault, translated
+from votesync_cli.engines.docker.logins import without_logins
+from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_text, is_sdk_failure, recognized_fault, translated
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.services import Build, ComposeProject
@@ -37,7 +38,9 @@ def ensure_images(api: APIClient, project: ComposeProject) -> None:
 
     Raises: EnvironmentFault where there is no fitting base image, or the engine cannot build.
     """
-    for image, build in {service.image: service.build for service in project.services}.items():
+    builds = {service.image: service.build for service in project.services if service.build is not None}
+    for image in dict.fromkeys(service.image for service in project.services):
+        build = builds.get(image)
         if build is None:
             _ensure_present(api, image, f"Build it or pull it first: docker pull {image}.")
         else:
@@ -45,11 +48,12 @@ def ensure_images(api: APIClient, project: ComposeProject) -> None:
 
 
 def _ensure_built(api: APIClient, image: str, build: Build) -> None:
-    content, labels = _wanted(build.context)
+    content, labels = _wanted(build)
     base = build.args.get("BASE_IMAGE", "")
     if base:
         existing = find_image(api, image)
-        if existing is not None and _is_current(existing, find_image(api, base), content):
+        is_default = not build.dockerfile and not build.stage  # the hash of the content says nothing about these two
+        if is_default and existing is not None and _is_current(existing, find_image(api, base), content):
             return
         hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {LOCAL}."
         _ensure_present(api, base, hint)
@@ -69,17 +73,19 @@ def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     return cast("Mapping[str, Any] | None", image)
 
 
-def _wanted(context: Path) -> tuple[str, dict[str, str]]:
+def _wanted(build: Build) -> tuple[str, dict[str, str]]:
     """The hash of the context, and the labels to build with: a Dockerfile that votesync did not write has none for the hash."""
+    context = build.context
+    dockerfile = build.dockerfile or "Dockerfile"
     try:
         files = read_context(context)
     except OSError as error:
         raise EnvironmentFault(
             f"The build context {context} cannot be read: {error.strerror}.", "Fix its permissions."
         ) from None
-    if "Dockerfile" not in files:
-        raise EnvironmentFault(f"The build context {context} has no Dockerfile.", "Fix `build` in the compose file.")
-    labelled = labelled_content(files)
+    if not (context / dockerfile).is_file():
+        raise EnvironmentFault(f"The build context {context} has no {dockerfile}.", "Fix `build` in the compose file.")
+    labelled = "" if build.dockerfile else labelled_content(files)
     content = labelled or content_hash(files)
     return content, {} if labelled else {CONTENT_LABEL: content}
 
@@ -111,7 +117,9 @@ def _pull(api: APIClient, name: str, hint: str) -> None:
             if event.get("status") == "Pull complete":
                 done.add(str(event.get("id")))
                 say(f"Pulling {name}: {len(done)} layers")
-    except (DockerException, OSError) as error:
+    except Exception as error:
+        if not is_sdk_failure(error):
+            raise
         raise _no_image(name, str(getattr(error, "explanation", None) or error), hint) from None
 
 
@@ -122,10 +130,20 @@ def _no_image(name: str, reason: str, hint: str) -> VotesyncError:
 
 
 def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -> None:
-    how: dict[str, Any] = {"network_mode": "none", "rm": True, "forcerm": True, "decode": True}
+    is_ours = not labels  # votesync's Dockerfile has its label, and needs nothing but the base image, which is there by now
+    how: dict[str, Any] = {
+        "path": str(build.context),
+        "tag": name,
+        "buildargs": dict(build.args),
+        "labels": dict(labels),
+        "dockerfile": build.dockerfile or None,
+        "target": build.stage or None,
+        "network_mode": build.network or ("none" if is_ours else None),
+    }
+    logins = without_logins(api) if is_ours and build.args.get("BASE_IMAGE") else contextlib.nullcontext()
     output = ""
-    with translated("build the image"):
-        for event in api.build(path=str(build.context), tag=name, buildargs=dict(build.args), labels=dict(labels), **how):
+    with translated("build the image"), logins:
+        for event in api.build(**how, rm=True, forcerm=True, decode=True):
             text = str(event.get("stream", ""))
             output += text
             if step := _STEP.match(text):

@@ -19,6 +19,8 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
+from docker.errors import create_api_error_from_http_exception
+from requests import HTTPError, Response
 
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.docker.sdk_errors import GONE, translated
@@ -110,8 +112,16 @@ def raw_log(api: APIClient, source: Source) -> Iterator[bytes]:
     asked = {"stdout": 1, "stderr": 1}
     what = f"read the log of {source.service}"
     with translated(what), api.get(url, params=asked, stream=True, timeout=api.timeout) as answer:
-        answer.raise_for_status()
+        _check_status(answer)
         yield from unframed(answer.iter_content(_PIECE))
+
+
+def _check_status(answer: Response) -> None:
+    """Raise the SDK's error for an answer that is one, which has the engine's explanation."""
+    try:
+        answer.raise_for_status()
+    except HTTPError as error:
+        create_api_error_from_http_exception(error)
 
 
 def unframed(pieces: Iterable[bytes]) -> Iterator[bytes]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import traceback
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
@@ -32,6 +33,7 @@ _WAYS_ON_WINDOWS = (
     "in Docker Desktop",
 )
 GONE = (404, 409)  # HTTP statuses of a container: it does not exist, or somebody is removing it just now
+_LIBRARIES = frozenset({"docker", "requests", "urllib3"})
 _NO_FILE, _DENIED = 2, 5  # error codes of Windows
 
 
@@ -90,7 +92,23 @@ _TRANSLATIONS = (
         "Share it under Settings > Resources > File sharing, or move the project below your home directory.",
     ),
     _Translation(
-        r"(?:bind source path does not exist|invalid mount config).*?(?P<path>/\S*)?$",
+        r"invalid mount path: '(?P<path>[A-Z]:[^']*)' mount path must be absolute",
+        "The Docker Engine does not know paths of Windows such as {path}.",
+        "Use Docker Desktop, or set COMPOSE_CONVERT_WINDOWS_PATHS=1 for an engine that finds drive C: at /c.",
+    ),
+    _Translation(
+        r"logging driver does not support reading",
+        "The container's log driver keeps no log that votesync can read.",
+        "Remove `logging` from the compose file, or set its driver to json-file, and run `votesync up`.",
+    ),
+    _Translation(
+        r"(?P<reason>unknown log opt '.*?' for \S+ log driver|logger: no log driver named '.*?'|"
+        r"failed to initialize logging driver: .*[^.\s])",
+        "Docker cannot log as the compose file says: {reason}.",
+        "Fix `logging` in the compose file.",
+    ),
+    _Translation(
+        r"bind source path does not exist: (?P<path>.*\S)",
         "The Docker Engine cannot find the directory {path}.",
         f"A remote engine has no access to this machine's files: use a local one, {LOCAL}.",
     ),
@@ -150,20 +168,37 @@ def fault_from_error(error: BaseException, action: str, address: str = "") -> Vo
             return fault_from_text(str(explanation), action)
         if unreachable := _unreachable(cause, address):
             return unreachable
-    return fault_from_text(str(error), action)
+    if isinstance(error, DockerException | OSError):
+        return fault_from_text(str(error), action)
+    return fault_from_text(f"{type(error).__name__}: {error}", action)
 
 
 @contextlib.contextmanager
-def translated(action: str, ignore: Collection[int] = ()) -> Iterator[None]:
+def translated(action: str, ignore: Collection[int] = (), address: str = "") -> Iterator[None]:
     """Turn whatever the SDK raises inside into an error of `votesync_cli.errors`; a status to `ignore` ends the block.
 
     Raises: EnvironmentFault, CommandFailed.
     """
     try:
         yield
-    except (DockerException, OSError, urllib3.exceptions.HTTPError) as error:  # APIError and requests' errors are OSErrors
+    except Exception as error:
+        if not is_sdk_failure(error):
+            raise
         if getattr(error, "status_code", None) not in ignore:
-            raise fault_from_error(error, action) from None
+            raise fault_from_error(error, action, address) from None
+
+
+def is_sdk_failure(error: Exception) -> bool:
+    """Whether an exception comes from the SDK or the libraries below it, and is no bug of votesync.
+
+    The SDK's exceptions have no common base: it also raises RuntimeError, ValueError, plain Exception and those of pywin32.
+    """
+    if isinstance(error, VotesyncError):
+        return False
+    if isinstance(error, DockerException | OSError | urllib3.exceptions.HTTPError):  # those of requests are OSErrors
+        return True
+    modules = (str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_tb(error.__traceback__))
+    return any(module.partition(".")[0] in _LIBRARIES for module in modules)
 
 
 def _unreachable(cause: BaseException, address: str) -> EnvironmentFault | None:

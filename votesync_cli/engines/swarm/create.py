@@ -71,10 +71,10 @@ def service_request(
     project: ComposeProject, service: Service, place: Placement, files: Sequence[MountedFile], *, image: str, run: str
 ) -> dict[str, Any]:
     """The arguments of `create_service`. `run` names the log: another one, and the service begins a new log."""
-    limits = {"MemoryBytes": service.mem_limit, "Pids": service.pids_limit}
+    limits = {"MemoryBytes": service.mem_limit or 0, "Pids": service.pids_limit or 0}
     task = {
         "ContainerSpec": _container(project, service, place, files, run) | {"Image": image},
-        "Resources": {"Limits": {name: value for name, value in limits.items() if value is not None}},
+        "Resources": {"Limits": {name: value for name, value in limits.items() if value > 0}},
         "RestartPolicy": {"Condition": "any", "Delay": SECOND},
         "Placement": {"Constraints": [f"node.labels.{labels.place_label(project, service.name)}=={place.label}"]},
         "Networks": [{"Target": place.network, "Aliases": [service.name]}],

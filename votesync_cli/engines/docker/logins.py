@@ -1,0 +1,72 @@
+"""Logins to registries, from ~/.docker/config.json. A credential helper that is missing or fails stops nothing.
+
+Public images need no login, and a pull that does need one fails with the registry's own message.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import warnings
+from collections.abc import Iterator
+from typing import Any
+
+from docker.auth import INDEX_NAME, AuthConfig
+from docker.credentials import StoreError
+from docker.errors import DockerException
+
+from votesync_cli.progress import say
+
+# A helper may also print something that is no JSON, or JSON of another form.
+_HELPER_ERRORS = (DockerException, StoreError, ValueError, LookupError, TypeError, AttributeError)
+
+
+class _Logins(AuthConfig):
+    """The SDK's logins, without those whose helper fails."""
+
+    def __init__(self, config: dict[str, Any]) -> None:
+        super().__init__(config)
+        self._reported: set[str] = set()
+
+    @property
+    def is_empty(self) -> bool:
+        return False  # the SDK would replace empty logins with its own
+
+    def resolve_authconfig(self, registry: str | None = None) -> Any:
+        with self._tolerating(self.get_credential_store(registry), registry or INDEX_NAME):
+            return super().resolve_authconfig(registry)
+        return None
+
+    def get_all_credentials(self) -> dict[str, Any]:
+        registries = [*self.auths, *self.cred_helpers]  # `docker login` lists a registry under `auths` even with a helper
+        logins = {registry: self.resolve_authconfig(registry) for registry in registries}
+        return {registry: login for registry, login in logins.items() if login}
+
+    @contextlib.contextmanager
+    def _tolerating(self, helper: str | None, registry: str) -> Iterator[None]:
+        try:
+            with warnings.catch_warnings():
+                warnings.filterwarnings("ignore", "docker-credential-")  # the note below says the same
+                yield
+        except _HELPER_ERRORS:
+            if str(helper) not in self._reported:
+                self._reported.add(str(helper))
+                say(
+                    f"note: docker-credential-{helper}, which Docker's config.json names, is missing or failed."
+                    f" Continuing without a login for {registry}."
+                )
+
+
+def tolerate_failing_helpers(api: Any) -> None:
+    """Let a client go on without a login where a credential helper fails. The SDK has no public way to set its logins."""
+    api._auth_configs = _Logins(dict(api._auth_configs))
+
+
+@contextlib.contextmanager
+def without_logins(api: Any) -> Iterator[None]:
+    """Ask no credential helper during the block. For a build, the SDK would ask all of them."""
+    logins = api._auth_configs
+    api._auth_configs = _Logins({})
+    try:
+        yield
+    finally:
+        api._auth_configs = logins
