@@ -5,7 +5,9 @@ from __future__ import annotations
 import codecs
 import io
 import os
+import select
 import sys
+from typing import TextIO
 
 SIGNS, JSON = "votesync.ascii", "votesync.json"  # names of error handlers
 
@@ -43,3 +45,22 @@ def settle_streams(*, json: bool = False) -> None:
     if json and isinstance(sys.stdout, io.TextIOWrapper):
         encoding = "utf-8" if codecs.lookup(sys.stdout.encoding).name == "utf-8" else "ascii"
         sys.stdout.reconfigure(encoding=encoding, errors=JSON)
+
+
+def reader_is_gone(stream: TextIO) -> bool:
+    """Return whether nobody reads this pipe any more. A write would find that out only when there is something to print."""
+    try:
+        poll = select.poll()
+        poll.register(stream.fileno(), 0)
+        return any(event & (select.POLLERR | select.POLLHUP) for _, event in poll.poll(0))
+    except (OSError, ValueError, AttributeError):  # no descriptor, or no poll on this platform: the next write will tell
+        return False
+
+
+def stop_if_output_is_closed() -> None:
+    """End a command that follows something quiet, once the program behind the pipe has ended, as `tail -f` does.
+
+    Raises: BrokenPipeError, which ends every command without a message.
+    """
+    if reader_is_gone(sys.stdout):
+        raise BrokenPipeError

@@ -16,8 +16,8 @@ from tests.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.runs.following import LogThread
+from votesync_cli.streams import reader_is_gone
 from votesync_cli.views.follow import LastRounds, Show, follow_logs, read_all
-from votesync_cli.views.terminal import reader_is_gone
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream

@@ -32,7 +32,7 @@ from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import find_subject
 from votesync_cli.runs.logs import LogFiles
 from votesync_cli.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, follow_logs, read_all
+from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, follow_logs, read_all, while_output_is_open
 from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
 from votesync_cli.votes.sampling import Sampler
@@ -181,7 +181,7 @@ def _plain(common: Common, lines: Iterable[LogLine]) -> int:
     reader = LogReader()
     say("These nodes print no vote-log events (docs/VOTELOG.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
-        for line in lines:
+        for line in while_output_is_open(iter(lines)):
             event = None if common.json else reader.read(line.line)
             text = sentence(*fold([event])) if isinstance(event, Happening) else line.line
             row = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)

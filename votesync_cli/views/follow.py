@@ -7,6 +7,7 @@ so a slow terminal or pipe never slows the cluster.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import sys
@@ -20,6 +21,7 @@ from node_runtime import platform
 from votesync_cli.engines.base import LogLine
 from votesync_cli.progress import say
 from votesync_cli.runs.following import NICE, LogThread
+from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.votes.rounds import Item, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
@@ -161,12 +163,20 @@ def _open_round(item: Item) -> int:
     return item.round if isinstance(item, RoundView) and item.state in ("open", "decided") else 0
 
 
+def while_output_is_open(lines: Iterator[LogLine]) -> Iterator[LogLine]:
+    """Yield the lines until they end. While none comes, end the command if nobody reads its output any more."""
+    reader = LogThread(lines, Sampler())
+    reader.start()
+    with contextlib.suppress(EOFError):
+        while True:
+            yield from reader.lines(REDRAW)
+            stop_if_output_is_closed()
+
+
 def follow_logs(
     lines: Iterator[LogLine], show: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
 ) -> int:
     """What is there and what comes, until the logs end or nobody reads. `why_quiet`: why nothing comes, if that is known."""
-    from votesync_cli.views.terminal import reader_is_gone
-
     platform.let_others_go_first(NICE)  # the nodes, where they are on this machine
     reader = LogThread(lines, sampler)
     reader.start()
@@ -192,6 +202,5 @@ def follow_logs(
                 explained_at = show.rounds
                 show.output.finish()
                 say(why)
-        if reader_is_gone(sys.stdout):
-            raise BrokenPipeError
+        stop_if_output_is_closed()
     return 0

@@ -9,7 +9,6 @@ from __future__ import annotations
 import io
 import os
 import re
-import select
 from collections.abc import Iterable
 from functools import partial
 from typing import TextIO
@@ -61,13 +60,3 @@ def painted(paper: Console, line: str, style: str = "") -> str:
     if style:
         return paper.get_style(style).render(line, color_system=ColorSystem.STANDARD)
     return MARKS.sub(lambda mark: painted(paper, mark[0], str(mark.lastgroup)), line)
-
-
-def reader_is_gone(stream: TextIO) -> bool:
-    """Whether nobody reads this pipe any more, which a write would only find out when there is something to say."""
-    try:
-        poll = select.poll()
-        poll.register(stream.fileno(), 0)
-        return any(event & (select.POLLERR | select.POLLHUP) for _, event in poll.poll(0))
-    except (OSError, ValueError, AttributeError):  # no descriptor, or no poll here: the next write will tell
-        return False
