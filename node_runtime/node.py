@@ -17,6 +17,7 @@ from typing import Any
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
 from node_runtime.core.members import expelled, objection
+from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.steps import (
     AddMember,
     Asked,
@@ -35,7 +36,7 @@ from node_runtime.disk.faulty import Disks
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.effects import Duties
-from node_runtime.errors import JournalFull
+from node_runtime.errors import FileDiskError, JournalFull
 from node_runtime.metrics import Facts, metrics_of
 from node_runtime.net.admin import Admin
 from node_runtime.net.client_port import Replies
@@ -194,6 +195,25 @@ class Node:
         """Call `answer` with the highest number of the session that is decided and in the file."""
         self.later(Asked(session, answer))
 
+    def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
+        """Call `answer` with an offset behind everything that any node has acknowledged so far."""
+        self.later(Asked(LOG_END, answer))
+
+    def log_end(self) -> int:
+        """Return the offset up to which this node knows that its file is written."""
+        return readable_end(self._core.state)
+
+    def read_log(self, start: int, size: int) -> bytes:
+        """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
+        end = start + size
+        is_damaged = any(part.start < end and start < part.end for part in self._duties.chores.fetcher.suspects)
+        if is_damaged or end > self.log_end():
+            return b""
+        try:
+            return self._file.read(start, size)
+        except FileDiskError:  # the reader is told, and its refusal is counted
+            return b""
+
     def waiting(self) -> int:
         """How many messages of clients are in the queue."""
         return self._core.state.intake.count + self._core.state.intake.held
@@ -342,7 +362,7 @@ class Node:
         self._closed, self._stamp = False, None
         if self.transport.dirty:
             self.transport.flush()
-        if self.gateway.dirty or self.gateway.pacer.backlog:
+        if self.gateway.dirty or self.gateway.pacer.backlog or self.gateway.readers.idle:
             self.gateway.flush()
         if self._events:
             self._write_events()

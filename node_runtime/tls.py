@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import os
 import re
 import ssl
 from typing import Literal, NamedTuple, cast
@@ -20,6 +21,7 @@ Role = Literal["node", "client", "operator"]
 _URI = re.compile(r"votesync://([a-z0-9][a-z0-9_-]{0,62})/(node|client|operator)/(\d{1,2})\Z")
 NODE_NAME = "votesync"  # the host name in the certificate of every node, for programs that cannot check anything else
 LEAST_TOKEN = 16
+READ_TOKEN = "read_token"  # the name of the file with the token for reading
 _PEM = "-----BEGIN "
 _PUBLIC_KEY_AT = 6  # its place in a certificate, behind version, number, algorithm, issuer, validity and subject
 
@@ -84,6 +86,15 @@ def read_token(path: str) -> str:
     if len(token) < LEAST_TOKEN:
         raise TlsError(f"the clients' token in {path} is shorter than {LEAST_TOKEN} characters, so it could be guessed")
     return token
+
+
+def find_read_token(token_file: str) -> str | None:
+    """Return the token for reading, which lies next to the token for writing, or None if there is none.
+
+    Raises: TlsError if the file cannot be used.
+    """
+    path = os.path.join(os.path.dirname(token_file), READ_TOKEN)
+    return read_token(path) if os.path.exists(path) else None
 
 
 def monitoring_token(token: str) -> str:

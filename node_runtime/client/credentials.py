@@ -1,4 +1,4 @@
-"""What lets a client in where nodes can be reached from other machines: the cluster's authority, and a token."""
+"""What lets a client in where nodes can be reached from other machines: the cluster's authority, and tokens."""
 
 from __future__ import annotations
 
@@ -21,10 +21,11 @@ class AccessError(NodeError):
 
 
 class Credentials(NamedTuple):
-    """How to know the nodes, and how to be known by them. Without both, connections are plain, as on one machine."""
+    """How to know the nodes, and how to be known by them. Without any, connections are plain, as on one machine."""
 
     tls: ssl.SSLContext | None = None
     token: str | None = None
+    read_token: str | None = None
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> Credentials:
@@ -40,10 +41,16 @@ class Credentials(NamedTuple):
 
         Raises: ClientProtocolError.
         """
-        if self.tls is None:
-            return
+        if self.tls is not None:
+            self.check_peer(wire.get_extra_info("ssl_object"))
+
+    def check_peer(self, connection: ssl.SSLObject | ssl.SSLSocket) -> None:
+        """Check that a node is at the other end of a TLS connection.
+
+        Raises: ClientProtocolError.
+        """
         try:
-            role = identity(wire.get_extra_info("ssl_object")).role
+            role = identity(connection).role
         except TlsError as error:
             raise ClientProtocolError("no_node", str(error)) from None
         if role != "node":
@@ -67,7 +74,7 @@ def read_access(path: str) -> Access:
     Raises: AccessError if it is none.
     """
     try:
-        with open(path, encoding="utf-8") as file:
+        with open(path, "rb") as file:  # json finds the encoding: PowerShell redirects to UTF-16
             return understood(json.load(file))
     except OSError as error:
         raise AccessError(f"cannot read {path}: {error.strerror}") from None
@@ -82,4 +89,6 @@ def understood(fields: Mapping[str, Any]) -> Access:
     """
     nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
     tls = client_context(fields["authority"]) if fields["authority"] else None
-    return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), Credentials(tls, fields["token"]))
+    return Access(
+        str(fields["cluster"]), tuple(sorted(nodes.items())), Credentials(tls, fields.get("token"), fields.get("read_token"))
+    )

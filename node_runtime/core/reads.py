@@ -1,4 +1,4 @@
-"""Linearizable reads (rule 57): what a node answers about a session's numbers was true after the question arrived.
+"""Linearizable reads (rules 57 and 113): a session's last number, or the end of the log, as of after the question arrived.
 
 The node asks the leader up to which round the log is decided. The leader confirms with a majority that it still leads, and
 replies when these rounds are in the file; the node answers once it knows them too. That is Raft's read index, without a lease
@@ -11,6 +11,13 @@ from node_runtime.core import turns
 from node_runtime.core.intake import Intake, Refused, Standing
 from node_runtime.core.state import CoreState, Leader, Question, Read
 from node_runtime.protocol.messages import NodeId, ReadReply, ReadRequest, Written
+
+LOG_END = ""  # in place of a session's name, asks for the end of the log
+
+
+def readable_end(core: CoreState) -> int:
+    """Return the offset up to which this node's file holds whole, decided rounds."""
+    return core.log.round(min(core.upto.answered, core.in_file)).end
 
 
 def ask_leader(core: CoreState) -> None:
@@ -75,6 +82,9 @@ def _reply(core: CoreState, read: Read) -> None:
 
 def _answer(core: CoreState, question: Question) -> None:
     intake = core.intake
+    if not question.messages and question.session == LOG_END:
+        intake.answers.append(Standing(question.client, core.log.round(core.upto.answered).end))
+        return
     if not question.messages:
         intake.answers.append(Standing(question.client, core.log.sessions.last_in(question.session, core.upto.answered)))
         return

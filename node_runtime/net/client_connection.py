@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import socket
 from enum import Enum, auto
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from node_runtime.net.client_port import Rest, Talk
 from node_runtime.net.monitoring import MonitoringTalk, is_http, response
@@ -25,6 +25,7 @@ MAX_UNREAD = 1024 * 1024  # bytes of replies that a client may leave unread
 MAX_LINGER = 1024 * 1024  # bytes that a client who was refused may still send before it is cut off
 LINGER_S = 2.0
 _CHOKED_AT = 256 * 1024  # bytes of unread replies
+_READER_SOCKET_BUFFER = 256 * 1024  # left alone, the kernel would keep megabytes for each slow reader
 _SECOND = 2  # periods of the gateway
 _FRAGMENT = 512  # bytes; a smaller read that completes no request counts as overhead
 
@@ -166,6 +167,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._happens(ConnectionEvent.CHOKES)
 
     def resume_writing(self) -> None:
+        self._gateway.readers.resume(self)
         if self.state is ConnectionState.CHOKED:
             self._happens(ConnectionEvent.SWALLOWS)
             self._wait_for_turn()
@@ -201,7 +203,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def is_waiting(self) -> bool:
         """Whether the client waits for an answer of the node."""
-        return self._talk is not None and self._talk.is_waiting()
+        return self._talk is not None and (self._talk.is_waiting() or self in self._gateway.readers.streams)
 
     def is_silent(self) -> bool:
         """Whether nothing is owed to the client, which has never said a word, or none for a second."""
@@ -223,6 +225,24 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not self._out:
             self._gateway.dirty.append(self)
         self._out.append(text)
+
+    def start_read(self, request: dict[str, Any]) -> None:
+        """See `Sink`."""
+        self._gateway.readers.start(self, request)
+
+    def limit_buffers(self) -> None:
+        """See `ReaderConnection`."""
+        self._transport.set_write_buffer_limits(high=0)
+        with contextlib.suppress(OSError):  # a client that hung up is told by connection_lost
+            self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _READER_SOCKET_BUFFER)
+
+    def send(self, text: str) -> None:
+        """See `ReaderConnection`."""
+        if self.state in _IS_OVER or self._transport.is_closing():
+            self._gateway.readers.discard(self)
+            return
+        self._out.append(text)
+        self.write()
 
     def refuse(self, text: str) -> None:
         """See `Sink`. Closing with unread input would reset the connection and lose the answer: let it drain first."""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Protocol
+from typing import Any, Protocol
 
+from node_runtime.errors import ClientProtocolError
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.messages import Message, Row
 
@@ -44,6 +45,18 @@ class NodePort(Protocol):
         It is None where no majority confirms it.
         """
 
+    def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
+        """Call `answer` with an offset behind everything that any node has acknowledged so far (rule 113).
+
+        This node's file has all bytes before it. It is None where no majority confirms it.
+        """
+
+    def log_end(self) -> int:
+        """Return the offset up to which this node knows that its file is written."""
+
+    def read_log(self, start: int, size: int) -> bytes:
+        """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
+
     def can_take(self, *, more: bool = False) -> bool:
         """Whether the queue has room for a client, or for `more` of one that has messages there.
 
@@ -69,6 +82,16 @@ class NodePort(Protocol):
         """Input from outside was turned away."""
 
 
+def check_cluster(port: NodePort, cluster: object) -> None:
+    """Refuse a client that means another cluster, whose node had this address before.
+
+    Raises: ClientProtocolError.
+    """
+    if cluster is not None and cluster != port.cluster:
+        why = f"this node belongs to cluster {port.cluster}; use another node"
+        raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
+
+
 class Sink(Protocol):
     """The connection, as a conversation sees it."""
 
@@ -77,6 +100,12 @@ class Sink(Protocol):
 
     def refuse(self, text: str) -> None:
         """Queue a last answer and close."""
+
+    def start_read(self, request: dict[str, Any]) -> None:
+        """Have a `read` request answered.
+
+        Raises: ClientProtocolError.
+        """
 
     def again(self) -> None:
         """The conversation can go on with what it left in the inbox."""

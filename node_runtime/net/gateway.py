@@ -1,12 +1,14 @@
 """The client port: all connections of clients, and what they share (rules 52 and 61).
 
 `accepting` lets them in, `client_connection` is one of them, `pacing` says whose requests are next, and a conversation
-(`native_protocol`, `text_protocol`) knows no socket. Here are the limits: number, time and memory.
+(`native_protocol`, `text_protocol`) knows no socket. `readers` sends the file to those who read it.
+Here are the limits: number, time and memory.
 """
 
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import itertools
 import secrets
 
@@ -15,10 +17,11 @@ from node_runtime.net.client_connection import ClientConnection
 from node_runtime.net.client_port import NodePort, Replies
 from node_runtime.net.inboxes import Inboxes
 from node_runtime.net.pacing import Pacer
+from node_runtime.net.readers import Readers
 from node_runtime.net.secured import Secured
 from node_runtime.protocol.budget import REPLIES
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.tls import read_token, server_context
+from node_runtime.tls import find_read_token, read_token, server_context
 
 __all__ = ["Gateway", "NodePort", "Replies"]
 
@@ -38,6 +41,10 @@ class Gateway:
         self.node = config.node
         self._tls = None if config.tls is None else server_context(config.tls, guests=True)
         self.token = None if config.token_file is None else read_token(config.token_file)
+        if config.token_file is None:
+            self.readers = Readers(port, None, is_open=config.open_reads or _is_loopback(config.client_address.host))
+        else:
+            self.readers = Readers(port, find_read_token(config.token_file), is_open=False)
         self._half_line_s = half_line_s
         self._acceptor = Acceptor(config.client_address, self._accepted, self._free_descriptor)
         self._connections: dict[ClientConnection, None] = {}  # in the order in which they came
@@ -65,6 +72,7 @@ class Gateway:
         if self._watch is not None:
             self._watch.cancel()
         self.pacer.close()
+        self.readers.close()
         self._acceptor.close()
         self.flush()
         for connection in list(self._connections):
@@ -88,6 +96,8 @@ class Gateway:
             connection.write()
         if self.pacer.backlog:
             self.pacer.resume()
+        if self.readers.idle:
+            self.readers.notice_growth()
 
     def turn_away(self, is_on: bool) -> None:
         """Whether clients have to go on at another node, those that are connected too."""
@@ -120,6 +130,7 @@ class Gateway:
             del self._connections[connection]
             self._useless += not connection.was_useful()
         self.pacer.discard(connection)
+        self.readers.discard(connection)
         self.deadlines.pop(connection, None)
 
     def expect(self, connection: ClientConnection, seconds: float | None = None) -> None:
@@ -186,6 +197,13 @@ class Gateway:
                 break
             total -= unread[connection]
             connection.cut_off()
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def _since(silent: tuple[int, ClientConnection]) -> int:

@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Any
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import NodePort, Rest, Sink
+from node_runtime.net.client_port import NodePort, Rest, Sink, check_cluster
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.client_lines import (
     MAX_LINE,
@@ -141,6 +141,7 @@ class NativeTalk:
     def __init__(self, node: NodeId, port: NodePort, sink: Sink, token: str | None = None) -> None:
         self._token = token
         self.is_let_in = token is None
+        self._may_write = token is None  # the read token lets a client in, but only to read
         self._node = node
         self._port = port
         self._sink = sink
@@ -157,7 +158,7 @@ class NativeTalk:
 
         With nothing else to answer, there is no order of replies to keep.
         """
-        if self._single is not None or self._sessions or not self.is_let_in or not self._port.can_take():
+        if self._single is not None or self._sessions or not self._may_write or not self._port.can_take():
             return False
         message = self._single = read_single(data, self._node)
         if message is None:
@@ -258,9 +259,14 @@ class NativeTalk:
             raise garbage(f"a line is longer than {MAX_LINE} bytes", "too_long")
         line = data.decode("utf-8", "surrogateescape")
         request = read_request(line)
-        if self._token is not None and not self.is_let_in:
-            self._let_in(request, self._token)
         operation = request.get("op")
+        if operation == "read":
+            self.overhead += 1
+            self._sink.start_read(request)
+            self.is_let_in = True
+            return True
+        if self._token is not None and not self._may_write:
+            self._let_in(request, self._token)
         if operation == "append":
             if not self._has_room:
                 return False
@@ -272,7 +278,7 @@ class NativeTalk:
             self.overhead += 1
             self._sink.reply(self._port.status_line())
         else:
-            raise ClientProtocolError("bad_request", "op: must be append, hello or status")
+            raise ClientProtocolError("bad_request", "op: must be append, hello, read or status")
         return True
 
     def _let_in(self, request: dict[str, Any], token: str) -> None:
@@ -289,6 +295,7 @@ class NativeTalk:
                 "wrong_token", "this is not the token of this cluster; `votesync access` has it", close=True
             )
         self.is_let_in = True
+        self._may_write = True
 
     def _append(self, request: dict[str, Any]) -> None:
         try:
@@ -306,9 +313,7 @@ class NativeTalk:
 
         Raises: ClientProtocolError where the client means another cluster, whose node had this address before.
         """
-        if cluster is not None and cluster != self._port.cluster:
-            why = f"this node belongs to cluster {self._port.cluster}; use another node"
-            raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
+        check_cluster(self._port, cluster)
         self._asked += 1
         self._port.ask_last_seq(session, partial(self._answer_hello, session))
 

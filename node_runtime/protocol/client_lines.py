@@ -153,6 +153,20 @@ def _check_each(first: int, pairs: list[Any]) -> None:
             raise ClientProtocolError("bad_text", f"message: {fault}", seq=seq)
 
 
+def parse_read(request: dict[str, Any]) -> tuple[int, bool]:
+    """Return the offset of a `read` request, and whether it follows the log.
+
+    Raises: ClientProtocolError.
+    """
+    offset = request.get("offset", 0)
+    if type(offset) is not int or offset < 0:
+        raise ClientProtocolError("bad_request", "offset: must be a whole number, 0 or more")
+    follow = request.get("follow", False)
+    if type(follow) is not bool:
+        raise ClientProtocolError("bad_request", "follow: must be true or false")
+    return offset, follow
+
+
 def _valid_seq(request: dict[str, Any]) -> int | None:
     seq = request.get("seq")
     return seq if type(seq) is int and 1 <= seq <= MAX_SEQ else None
@@ -190,6 +204,11 @@ def error_line(
     if expected is not None:
         reply["expected"] = expected
     return _dump(reply)
+
+
+def data_line(offset: int, text: str) -> str:
+    """The reply that gives a reader the part of the file that begins at `offset`."""
+    return f'{{"ok":true,"offset":{offset},"data":{encode_basestring(text)}}}\n'
 
 
 def ok_line(fields: Mapping[str, object]) -> str:

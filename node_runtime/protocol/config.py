@@ -103,6 +103,7 @@ class NodeConfig:
     marks_dir: str | None = None  # where the nodes leave the marks of their journals; None: in `shared_dir`
     keep: str = "all"  # or "recent": journal segments behind a checkpoint may be deleted
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
+    open_reads: bool = False  # without `token_file`: whoever can connect may read, not only on loopback
 
     @property
     def cluster_tag(self) -> bytes:
@@ -142,6 +143,7 @@ class NodeConfig:
             has_copy=has_copy,
             keep=keep,
             generation=_integer(env, "GENERATION", 0, 0, 2**31),
+            open_reads=_boolean(env, "OPEN_READS"),
             marks_dir=_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
         )
 
@@ -168,6 +170,8 @@ class NodeConfig:
             env["MARKS_DIR"] = self.marks_dir
         if self.faults_allowed:
             env["FAULTS"] = "1"
+        if self.open_reads:
+            env["OPEN_READS"] = "1"
         if self.seed is not None:
             env["SEED"] = str(self.seed)
         if self.tls is not None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from node_runtime.net.client_port import Replies
 from node_runtime.net.gateway import Gateway
-from node_runtime.protocol.blocks import is_same
+from node_runtime.protocol.blocks import is_same, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import Message
@@ -25,6 +25,7 @@ class OneNode:
         self.is_deciding = True
         self.leader = True
         self.file: list[Message] = []
+        self.content = bytearray()  # of the file
         self.last: dict[str, int] = {}
         self.refused: list[str] = []
         self.queue: deque[tuple[Message, Replies]] = deque()
@@ -71,6 +72,7 @@ class OneNode:
                 row = (message.seq, self._round, self._size)
                 self.last[message.session] = message.seq
                 self.file.append(message)
+                self.content += message.block
                 self._size += len(message.block)
             elif not any(is_same(message.block, old.block) for old in self.file if old.session == message.session):
                 client.failed(message.session, message.seq, "conflict", "this number has another message", False)
@@ -81,8 +83,23 @@ class OneNode:
             client.committed(session, answered, again=again)
         self.gateway.flush()
 
+    def write(self, *texts: str) -> None:
+        """Add messages that a client sent to another node."""
+        self.content += b"".join(native_block(1, "other", 7, text) for text in texts)
+        self._size = len(self.content)
+        self.gateway.flush()
+
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
         answer(self.last.get(session, 0) if self.leader else None)
+
+    def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
+        answer(self._size if self.leader else None)
+
+    def log_end(self) -> int:
+        return self._size
+
+    def read_log(self, start: int, size: int) -> bytes:
+        return bytes(self.content[start : start + size])
 
     def can_take(self, *, more: bool = False) -> bool:
         return len(self.queue) < self.room

@@ -1,4 +1,4 @@
-"""Rules 61 to 63, 69, 70 and 85 to 89 switched off: flow control, fairness between clients, the vote log, who gets in."""
+"""Rules 61 to 63, 69, 70, 85 to 89, 113 and 114 switched off: flow control, fairness, the vote log, who gets in, reads."""
 
 from __future__ import annotations
 
@@ -11,8 +11,43 @@ TLS = "tests/component/test_transport_tls.py"
 LOG_WRITER = "tests/component/test_log_writer.py"
 TALK = "tests/unit/test_native_protocol.py"
 GATEWAY = "tests/component/test_gateway.py"
+READS = "tests/scenarios/test_reads.py"
+GATEWAY_READS = "tests/component/test_gateway_reads.py"
 
 MUTANTS = (
+    Mutant(
+        "a node names the end of the log without asking the leader",
+        "113",
+        "core/reads.py",
+        "    reads, leader = core.reads, core.role.leader\n",
+        "    reads, leader = core.reads, core.role.leader\n"
+        "    reads.confirmed.append((0, [each for each in reads.waiting if each.session == LOG_END and not each.messages]))\n",
+        (READS,),
+    ),
+    Mutant(
+        "decided rounds are read before they are written",
+        "113",
+        "core/reads.py",
+        "core.log.round(min(core.upto.answered, core.in_file)).end",
+        "core.log.round(core.log.decided).end",
+        (READS,),
+    ),
+    Mutant(
+        "the token for writing lets a client read",
+        "114",
+        "net/gateway.py",
+        "find_read_token(config.token_file), is_open=False",
+        "self.token, is_open=False",
+        (GATEWAY_READS,),
+    ),
+    Mutant(
+        "the read token lets a client write",
+        "114",
+        "net/native_protocol.py",
+        "if self._token is not None and not self._may_write:",
+        "if self._token is not None and not self.is_let_in:",
+        (GATEWAY_READS,),
+    ),
     Mutant(
         "a former node is taken for its successor",
         "88",
@@ -206,7 +241,7 @@ MUTANTS = (
         "if False and hmac.compare_digest(",
         ("tests/component/test_gateway_tls.py",),
     ),
-    Mutant("a single message needs no token", "87", "net/native_protocol.py", " or not self.is_let_in or ", " or ", (TALK,)),
+    Mutant("a single message needs no token", "87", "net/native_protocol.py", " or not self._may_write or ", " or ", (TALK,)),
     Mutant(
         "a single message may have control characters",
         "38",

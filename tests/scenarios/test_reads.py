@@ -1,7 +1,8 @@
-"""Rule 57: a node's answer about a session's numbers is current, or the node says that it cannot know."""
+"""Rules 57 and 113: a node's answer about a session or the end of the log is current, or the node says that it cannot know."""
 
 import pytest
 
+from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.steps import Received
 from node_runtime.protocol.messages import Ballot, Grant, ReadReply, ReadRequest, Written
 from tests.scenarios.harness import MILLI, Group
@@ -178,3 +179,38 @@ def test_rule_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one(
     group.drop = lambda sender, receiver, message: False
     group.advance(1000)
     assert group.peers[2].told == [("client", 1)]
+
+
+def test_rule_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has_what_was_acknowledged():
+    group = seated()
+    group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
+    group.submit(1, msg("m", 1, 5, 1))
+    group.advance(50)
+    assert group.peers[1].acks
+    group.ask(2, LOG_END)
+    group.advance(50)
+    assert group.peers[2].told == []
+    group.drop = lambda sender, receiver, message: False
+    group.advance(200)
+    end = group.peers[1].state.log.last.end
+    assert end > 0
+    assert group.peers[2].told == [("client", end)]
+    assert readable_end(group.peers[2].state) == end
+
+
+def test_rule_113_a_node_without_a_majority_names_no_end():
+    group = seated()
+    group.drop = lambda sender, receiver, message: 0 in (sender, receiver)
+    group.ask(0, LOG_END)
+    group.advance(6000)
+    assert group.peers[0].told == [("client", None)]
+
+
+def test_rule_113_a_round_that_is_not_written_is_not_readable():
+    group = seated()
+    group.drop = lambda sender, receiver, message: isinstance(message, Grant)
+    group.submit(1, msg("m", 1, 5, 1))
+    group.advance(50)
+    leader = group.peers[0].state
+    assert leader.log.round(leader.log.decided).end > 0
+    assert [readable_end(peer.state) for peer in group.peers] == [0, 0, 0]

@@ -37,9 +37,10 @@ HereOption = Annotated[
 
 
 def access(common: Common, host: HostOption = None, here: HereOption = False) -> Answer:
-    """Print what a client on any machine needs: addresses, certificate and token. Keep it secret: whoever has it can write.
+    """Print what a client on any machine needs: addresses, certificate and tokens. Whoever has it can write and read.
 
-    `votesync send --access FILE` uses it.
+    Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. To let
+    somebody only write, set its field "read_token" to null; to let them only read, its field "token".
 
     Examples:
       votesync access > team.votesync
@@ -55,15 +56,22 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
         raise CommandFailed("No node has an address that clients can use.", "Publish them: votesync up --listen 0.0.0.0")
     if not is_open and not here:
         say("These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0")
-    authority = token = None
+    facts: dict[str, object] = {
+        "cluster": project.cluster,
+        "nodes": nodes,
+        "authority": None,
+        "token": None,
+        "read_token": None,
+    }
     if project.is_secured:
         from votesync_cli.project.authority import authority_of
 
         keys = authority_of(project)
         with using(keys.ca.parent):
-            authority, token = keys.ca.read_text("ascii"), keys.token.read_text("ascii").strip()
+            facts["authority"] = keys.ca.read_text("ascii")
+            facts["token"] = keys.token.read_text("ascii").strip()
+            facts["read_token"] = keys.read_token.read_text("ascii").strip()
         _guard_output()
-    facts = {"cluster": project.cluster, "nodes": nodes, "authority": authority, "token": token}
     if here and engine.name not in choice.ELSEWHERE:
         facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY)}
     return Answer([File(json.dumps(facts, indent=2))], [facts])

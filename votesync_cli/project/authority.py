@@ -1,4 +1,4 @@
-"""The cluster's certificate authority: makes the certificates of nodes and of the operator, and the clients' token.
+"""The cluster's certificate authority: makes the certificates of nodes and of the operator, and the clients' tokens.
 
 Everything lies under `.votesync/tls`, readable by its owner only. The authority's key is in a directory of its own, which no
 node gets to see.
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from node_runtime.protocol.config import TlsFiles
-from node_runtime.tls import NODE_NAME, key_of, monitoring_token, uri_of
+from node_runtime.tls import NODE_NAME, READ_TOKEN, key_of, monitoring_token, uri_of
 from votesync_cli.errors import importing
 from votesync_cli.project.project_files import give, make_directory, unusable, using
 from votesync_cli.project.services import ComposeProject
@@ -56,6 +56,11 @@ class Authority:
         return self.clients / TOKEN
 
     @property
+    def read_token(self) -> Path:
+        """The token that readers have to show. It is random, so the token for writing tells nothing about it."""
+        return self._directory / "readers" / READ_TOKEN
+
+    @property
     def clients(self) -> Path:
         """The directory with what a client needs: the authority's certificate and the token."""
         return self._directory / "clients"
@@ -66,11 +71,13 @@ class Authority:
         return self._directory / "monitoring"
 
     def node(self, node: int) -> TlsFiles:
-        """The certificate of a node. The token lies beside it.
+        """The certificate of a node. The tokens lie beside it.
 
         Raises: EnvironmentFault.
         """
-        return self._member(f"node_{node}", uri_of(self._cluster, "node", node))
+        files = self._member(f"node_{node}", uri_of(self._cluster, "node", node))
+        _copy_secret(self.read_token, Path(files.key).parent)  # directories of earlier versions lack it
+        return files
 
     def client(self, client: int) -> TlsFiles:
         """The certificate of a client service, for what runs beside it. Clients themselves need only the token.
@@ -131,6 +138,9 @@ def open_authority(state_dir: Path, cluster: str) -> Authority:
     if not authority.token.exists():
         _store(authority.clients, {CA: _read(authority.ca), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
         shutil.rmtree(authority.monitoring, ignore_errors=True)  # it follows from the token that was here before
+        shutil.rmtree(authority.read_token.parent, ignore_errors=True)  # an access file that is revoked has both tokens
+    if not authority.read_token.exists():
+        _store(authority.read_token.parent, {READ_TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
     if not authority.monitoring.exists():
         token = monitoring_token(_read(authority.token).decode().strip())
         _store(authority.monitoring, {CA: _read(authority.ca), TOKEN: token.encode()})
@@ -150,6 +160,29 @@ def _read(path: Path) -> bytes:
         return path.read_bytes()
 
 
+def _copy_secret(source: Path, directory: Path) -> None:
+    """Put a file into a directory that exists, whole or not at all, unless the same is there already.
+
+    Raises: EnvironmentFault.
+    """
+    target = directory / source.name
+    content = _read(source)
+    if target.exists() and _read(target) == content:
+        return
+    draft = directory / f".{source.name}.{secrets.token_hex(4)}.new"
+    with using(target):
+        _write_secret(draft, content)
+        draft.replace(target)
+        platform.sync_path(directory)
+
+
+def _write_secret(path: Path, content: bytes) -> None:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        file.write(content)
+    platform.sync_path(path)
+    give(path)
+
+
 def _store(path: Path, files: Mapping[str, bytes]) -> None:
     """Make a directory with these files, all at once: whoever finds it finds it whole. One that exists already stays.
 
@@ -160,10 +193,7 @@ def _store(path: Path, files: Mapping[str, bytes]) -> None:
         draft.mkdir(mode=0o700)
         give(draft)
         for name, data in files.items():
-            with open(os.open(draft / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-                file.write(data)
-            platform.sync_path(draft / name)
-            give(draft / name)
+            _write_secret(draft / name, data)
         platform.sync_path(draft)
         try:
             draft.rename(path)

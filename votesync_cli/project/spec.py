@@ -187,6 +187,7 @@ class ClusterSpec(Tunables):
             generation=self.generation,
             tls=TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem") if self.is_secured else None,
             token_file=f"{TLS_DIR}/token" if self.is_secured else None,
+            open_reads=self._is_local and not self.is_secured,
             has_copy=self.copies,
             marks_dir="/shared/.votesync" if self.copies else None,  # a copy that is lost must not take them with it
         )

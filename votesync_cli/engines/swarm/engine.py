@@ -226,6 +226,8 @@ class SwarmEngine(Engine):
         keys = authority.client(service.id) if service.role == "client" else authority.node(service.id)
         files = [self.manager.file(project, "code", zipped_code(), CODE, is_secret=False)]
         secret = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token)}
+        if service.role == "node":
+            secret["read_token"] = str(authority.read_token)
         for name, path in secret.items():
             files.append(self.manager.file(project, name, Path(path).read_bytes(), f"{SECRETS_DIR}/{name}", is_secret=True))
         return files
