@@ -1,19 +1,27 @@
-"""Reads the shared file entry by entry, also while it grows."""
+"""The entries of the log, how they are parsed from the file, and the errors of reading."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime.client.read_file import read_chunk
+from node_runtime.errors import NodeError
 from node_runtime.protocol.blocks import parse_body
 
-_HEADER = re.compile(rb"Container (\d{1,3}) \n\Z")
-_BODY = b"Mensagem: "
+_BLOCK = re.compile(rb"^Container (\d{1,3}) \nMensagem: (.*)\n", re.MULTILINE)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class LogReplaced(NodeError):
+    """The log does not continue what this reader has seen: it was restored, started over or recovered."""
+
+
+class ReadDenied(PermissionError, FileNotFoundError):
+    """The nodes do not let this client read. Programs written for 0.2 expect a `FileNotFoundError` if they cannot read."""
 
 
 class Entry(NamedTuple):
@@ -41,57 +49,51 @@ def moment(microseconds: float) -> datetime:
 
 
 class Parser:
-    """Makes entries of the lines of the file, which come in order from byte `position` on."""
+    """Makes entries of the bytes of the file, which come in order from offset `position` on, in chunks of any size."""
 
     def __init__(self, position: int = 0) -> None:
-        self.position = position  # behind the last whole entry
-        self._at = position
-        self._header: tuple[int, int] | None = None  # the node, and where the line begins
+        self._end = position  # of all bytes so far
+        self._rest = b""  # the start of an entry whose end has not come yet
 
-    def feed(self, line: bytes) -> Entry | None:
-        """The entry that this line, with its line feed, completes."""
-        header, start = self._header, self._at
-        self._at += len(line)
-        if header is not None and line.startswith(_BODY):
-            self._header, self.position = None, self._at
-            text = line[len(_BODY) : -1].decode(errors="replace")
-            body = parse_body(text)
-            return (
-                Entry(body.text, body.session, moment(float(body.time)), *header) if body else Entry(text, "", _EPOCH, *header)
-            )
-        match = _HEADER.match(line)
-        self._header = (int(match[1]), start) if match is not None else None
-        self.position = self.position if match is not None else self._at
-        return None
+    def feed(self, chunk: bytes, end: int | None = None) -> Iterator[Entry]:
+        """Return the entries that this chunk completes. `end` is the offset behind it, if the caller has skipped bytes."""
+        self._end = self._end + len(chunk) if end is None else end
+        data = self._rest + chunk
+        last_line = data.rfind(b"\n") + 1
+        line_before = data.rfind(b"\n", 0, max(0, last_line - 1)) + 1
+        cut = line_before if data.startswith(b"Container ", line_before) else last_line
+        self._rest = data[cut:]
+        return _parse(data[:cut], self._end - len(data))
+
+
+def _parse(data: bytes, offset: int) -> Iterator[Entry]:
+    """Yield the entries in whole lines that begin at `offset`. Lines that are no part of a block are skipped."""
+    for block in _BLOCK.finditer(data):
+        node = int(block[1])
+        text = block[2].decode(errors="replace")
+        body = parse_body(text)
+        if body is None:
+            yield Entry(text, "", _EPOCH, node, offset + block.start())
+        else:
+            yield Entry(body.text, body.session, moment(float(body.time)), node, offset + block.start())
 
 
 class EntryReader:
-    """A place in the file. `news` returns what has been written since the last call, in whole entries."""
+    """A position in the file. `news` returns what has been written since the last call, in whole entries."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._position = 0
+        self._parser = Parser()
         self._first: Entry | None = None  # tells this log from the next one
 
     def news(self) -> Iterator[Entry]:
-        """The next entries; none before the first message makes the file.
-
-        Raises: OSError.
-        """
-        if not self.path.exists():
-            return
-        with self.path.open("rb") as stream:
-            whole_lines = (line for line in islice(stream, 2) if line.endswith(b"\n"))
-            first = next(filter(None, map(Parser().feed, whole_lines)), None)
-            if first is not None and self._first not in (None, first):  # after `up --fresh`
-                self._position = 0
-            self._first = first or self._first
-            parser = Parser(self._position)
-            stream.seek(self._position)
-            for line in stream:
-                if not line.endswith(b"\n"):
-                    return
-                entry = parser.feed(line)
-                self._position = parser.position
-                if entry is not None:
-                    yield entry
+        """Yield the next entries."""
+        first = next(Parser().feed(read_chunk(self.path, 0)), None)
+        if first is not None and self._first not in (None, first):  # after `up --fresh`
+            self._position = 0
+            self._parser = Parser()
+        self._first = first or self._first
+        while chunk := read_chunk(self.path, self._position):
+            self._position += len(chunk)
+            yield from self._parser.feed(chunk)

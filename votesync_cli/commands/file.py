@@ -1,4 +1,4 @@
-"""`votesync file`: print the shared file; if each node has a copy of it, the furthest one."""
+"""`votesync file`: print the shared file, from this machine or over the network."""
 
 from __future__ import annotations
 
@@ -6,31 +6,46 @@ import contextlib
 import json
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterable
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from node_runtime.client.entries import Entry, Parser
+from node_runtime.client.entries import Entry, LogReplaced, Parser
+from node_runtime.client.read_cursor import Cursor
+from node_runtime.client.read_file import read_chunk
 from votesync_cli.common import Common
+from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_elsewhere, joined, open_engine, read_project
 from votesync_cli.engines.polling import POLL
-from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, UsageError, VotesyncError
 from votesync_cli.flags import point_in_time
 from votesync_cli.jsonlines import pick
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.streams import stop_if_output_is_closed
 
-PIECE = 1024 * 1024
+Chunks = Generator[bytes, None, None]
+
+NETWORK_TIMEOUT_S = 30.0
+REPAIR_S = 5.0  # running nodes repair a file that was truncated within this time
+_START_OVER = "To read the log as it is now, run the command again without --after."
 
 FollowOption = Annotated[bool, typer.Option("--follow", help="Wait for new messages.")]
-
-
 MessagesOption = Annotated[bool, typer.Option("--messages", help="Print the texts of the messages only, one a line.")]
 SessionOption = Annotated[str | None, typer.Option("--session", metavar="NAME", help="Only messages of this session.")]
 SinceOption = Annotated[
     str | None,
     typer.Option("--since", metavar="TIME", help="Only messages sent since then: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
+]
+AfterOption = Annotated[
+    int | None,
+    typer.Option("--after", metavar="OFFSET", min=0, help="Only messages after the one at this offset, which --json shows."),
+]
+AccessOption = Annotated[
+    Path | None,
+    typer.Option("--access", metavar="FILE", help="Read over the network, with a file from `votesync access`.", readable=False),
 ]
 
 
@@ -40,6 +55,8 @@ def file(
     messages: MessagesOption = False,
     session: SessionOption = None,
     since: SinceOption = None,
+    after: AfterOption = None,
+    access: AccessOption = None,
 ) -> int:
     """Print the shared file. If each node has a copy of it, print the furthest one.
 
@@ -47,58 +64,132 @@ def file(
       votesync file | tail
       votesync file --follow              wait for new messages; Ctrl-C stops
       votesync file --messages            the texts only
-      votesync file --session 2 --json    those of client 2, with time and place
+      votesync file --session 2 --json    those of client 2, with time and offset
+      votesync file --after 4410          the messages after the one at this offset
+      votesync file --access team.votesync --follow
     """
-    project = read_project(common)
-    with contextlib.suppress(KeyboardInterrupt):
-        if messages or session is not None or since is not None:
-            after = point_in_time(since, time.time()) if since is not None else 0.0
-            for entry in _entries(_pieces(common, project, follow=follow)):
-                if session in (None, entry.session) and entry.time.timestamp() >= after:
-                    sys.stdout.write((_row(entry) if common.json else entry.text) + "\n")
-                    sys.stdout.flush()
-        elif common.json:
-            for number, line in enumerate(joined(_pieces(common, project, follow=follow)), 1):
-                sys.stdout.write(json.dumps({"line": number, "text": line.decode()}, ensure_ascii=False) + "\n")
-                sys.stdout.flush()
-        else:
-            for piece in _pieces(common, project, follow=follow):
-                sys.stdout.buffer.write(piece)
-                sys.stdout.buffer.flush()
+    earliest = point_in_time(since, time.time()) if since is not None else 0.0
+    cursor = Cursor(after)
+    if access is not None:
+        source = _read_from_nodes(access, cursor, follow=follow)
+    else:
+        source = _read_project_file(common, read_project(common), cursor, follow=follow)
+    chunks = _flush_between(source)
+    try:
+        with contextlib.suppress(KeyboardInterrupt), contextlib.closing(source):
+            if messages or session is not None or since is not None or after is not None:
+                _print_messages(chunks, cursor, session, earliest, as_json=common.json)
+            elif common.json:
+                _print_lines_as_json(chunks)
+            else:
+                for chunk in chunks:
+                    sys.stdout.buffer.write(chunk)
+    except LogReplaced as error:
+        raise CommandFailed(str(error), _START_OVER) from None
+    sys.stdout.flush()
     return 0
 
 
-def _entries(pieces: Iterator[bytes]) -> Iterator[Entry]:
+def _flush_between(chunks: Chunks) -> Chunks:
+    """Pass chunks on, and flush what was printed of each. An empty one means that the log is quiet."""
+    for chunk in chunks:
+        if chunk:
+            yield chunk
+            sys.stdout.flush()
+        else:
+            stop_if_output_is_closed()
+
+
+def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None, earliest: float, *, as_json: bool) -> None:
     parser = Parser()
-    return filter(None, (parser.feed(line + b"\n") for line in joined(pieces)))
+    for chunk in chunks:
+        for entry in parser.feed(chunk, end=cursor.position):
+            if session in (None, entry.session) and entry.time.timestamp() >= earliest:
+                sys.stdout.write((_to_json(entry) if as_json else entry.text) + "\n")
 
 
-def _row(entry: Entry) -> str:
+def _to_json(entry: Entry) -> str:
     facts = pick(entry, "text", "session") | {"time": entry.time.isoformat()} | pick(entry, "node", "offset")
     return json.dumps(facts, ensure_ascii=False)
 
 
-def _pieces(common: Common, project: ComposeProject, *, follow: bool) -> Iterator[bytes]:
-    """The file from its beginning. Another copy continues where one stops: each is a prefix of the furthest."""
-    place = 0
+def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
+    for number, line in enumerate(joined(chunks), 1):
+        sys.stdout.write(json.dumps({"line": number, "text": line.decode(errors="replace")}, ensure_ascii=False) + "\n")
+
+
+def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
+    """Yield the file as the nodes of an access file send it."""
+    from node_runtime.client.credentials import AccessError, read_access
+    from node_runtime.client.places import ClusterPlace, Locator
+    from node_runtime.client.read_blocking import read_chunks
+
+    locator = Locator(access)
+    try:
+        locator.known = ClusterPlace(read_access(str(access)))
+    except AccessError as error:
+        problem = str(error)
+        raise UsageError(f"{problem[:1].upper()}{problem[1:]}.", "Create one with `votesync access > FILE`.") from None
+    try:
+        yield from read_chunks(locator, cursor, follow=follow, timeout=NETWORK_TIMEOUT_S)
+    except TimeoutError as error:
+        raise TimedOut(str(error), "Check on the cluster's machine that a majority runs: votesync status") from None
+    except FileNotFoundError as error:  # a `ReadDenied` is one too
+        raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
+
+
+def _read_project_file(common: Common, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
+    """Yield the project's file. Another copy continues where one stops: each is a prefix of the furthest."""
     with contextlib.ExitStack() as stack:
         engine = None
-        if is_elsewhere(common, project):
+        is_mirror = is_elsewhere(common, project)  # then the local file may lag behind
+        if is_mirror:
             try:
                 engine = stack.enter_context(open_engine(common, project))
             except VotesyncError as error:
                 say(f"note: this is only what was copied to this machine: {error.message}")
+        complete_at = time.monotonic()
         while True:
-            with contextlib.suppress(FileNotFoundError), project.output.open("rb", buffering=0) as stream:
-                stream.seek(place)
-                while piece := stream.read(PIECE):
-                    place += len(piece)
-                    yield piece
-            while engine is not None and (piece := engine.news(project, place, 1.0 if follow else 0.0)):
-                place += len(piece)
-                yield piece
+            end = yield from _read_local_file(project, cursor, whole_lines=follow)
+            if engine is not None:
+                yield from _read_from_hosts(engine, project, cursor, wait=1.0 if follow else 0.0)
+                end = cursor.position
             if not follow:
                 break
+            if cursor.is_within(end) or is_mirror:
+                complete_at = time.monotonic()
+            elif time.monotonic() - complete_at > REPAIR_S:
+                raise _too_short(project)
+            yield b""
             time.sleep(POLL)
-    if not place and not project.output.exists():
+    if not cursor.position and not project.output.exists():
         raise Inconclusive(f"There is no {project.output} yet.", "It appears with the first message: votesync send hello")
+    if not cursor.is_within(end):
+        raise _too_short(project)
+
+
+def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bool) -> Generator[bytes, None, int]:
+    """Yield what is new in the file on this machine; return how far it could be read."""
+    while True:
+        offset = cursor.start
+        data = read_chunk(project.output, offset, whole_lines=whole_lines)
+        new = cursor.accept(offset, data)
+        if not new:
+            return offset + len(data)
+        yield new
+
+
+def _read_from_hosts(engine: Engine, project: ComposeProject, cursor: Cursor, wait: float) -> Chunks:
+    """Yield what is new in the copies on other hosts."""
+    while piece := engine.news(project, cursor.position, wait):
+        if seen := cursor.position - cursor.start:
+            cursor.accept(cursor.start, engine.news(project, cursor.start, 0.0)[:seen])  # checks that it is the same log
+        yield cursor.accept(cursor.position, piece)
+
+
+def _too_short(project: ComposeProject) -> CommandFailed:
+    return CommandFailed(
+        f"{project.output} ends before the position to read from: it was truncated, or the log was replaced (by a restored"
+        " backup, `up --fresh` or `recover`).",
+        _START_OVER,
+    )

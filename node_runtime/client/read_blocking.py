@@ -1,0 +1,108 @@
+"""Reads the log with blocking sockets: no thread, no event loop."""
+
+from __future__ import annotations
+
+import secrets
+import socket
+import time
+from collections.abc import Generator, Iterator
+from contextlib import closing
+
+from node_runtime.client import read_machine as machine
+from node_runtime.client.entries import Entry, Parser
+from node_runtime.client.places import Locator
+from node_runtime.client.read_cursor import Cursor
+from node_runtime.client.read_file import find_furthest_copy, read_chunk
+from node_runtime.errors import ClientProtocolError
+from node_runtime.protocol.messages import MAX_NODES
+
+RECEIVE_SIZE = 64 * 1024
+
+
+def read_entries(locator: Locator, *, after: int | Entry | None, follow: bool, timeout: float) -> Iterator[Entry]:
+    """Return the entries behind `after`, in the order of the log; with `follow`, also those to come.
+
+    Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
+    """
+    cursor = Cursor(after)
+    return parse_chunks(read_chunks(locator, cursor, follow=follow, timeout=timeout), cursor)
+
+
+def parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor) -> Iterator[Entry]:
+    """Yield the entries in chunks that `cursor` has accepted."""
+    parser = Parser()
+    with closing(chunks):
+        for chunk in chunks:
+            yield from parser.feed(chunk, end=cursor.position)
+
+
+def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> Generator[bytes, None, None]:
+    """Yield the bytes of the log from `cursor` on. While nothing arrives, an empty chunk comes now and then."""
+    steps = start_read(cursor, follow=follow, timeout=timeout)
+    result: object = None
+    with closing(_Driver(locator)) as driver:
+        while True:
+            try:
+                action = steps.send(result)
+            except StopIteration:
+                return
+            if isinstance(action, machine.Deliver):
+                result = None
+                yield action.data
+            else:
+                result = driver.execute(action)
+
+
+def start_read(cursor: Cursor, *, follow: bool, timeout: float) -> machine.Steps[None]:
+    """Return the steps of a read that uses the real clock and begins at a random node."""
+    first_node = secrets.randbelow(MAX_NODES)  # `random` would disturb the sequence of a program that has seeded it
+    return machine.Read(cursor, follow=follow, timeout=timeout, clock=time.monotonic, first_node=first_node).run()
+
+
+def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile) -> object:
+    """Carry out an action that needs no connection."""
+    if isinstance(action, machine.ReadFile):
+        return read_chunk(find_furthest_copy(action.path), action.offset)
+    if action.again:
+        locator.refresh()
+    return locator.place()
+
+
+class _Driver:
+    """Carries out the actions of one read."""
+
+    def __init__(self, locator: Locator) -> None:
+        self._locator = locator
+        self._socket: socket.socket | None = None
+
+    def execute(self, action: machine.Action) -> object:
+        """Return the result of an action; for one on the connection, that may be an error."""
+        if isinstance(action, machine.Locate | machine.ReadFile):
+            return execute_locally(self._locator, action)
+        try:
+            if isinstance(action, machine.Receive):
+                assert self._socket is not None
+                self._socket.settimeout(action.timeout)
+                return self._socket.recv(RECEIVE_SIZE)
+            if isinstance(action, machine.Connect):
+                self._connect(action)
+            elif isinstance(action, machine.Sleep):
+                time.sleep(action.seconds)
+            else:
+                self.close()
+        except (OSError, ClientProtocolError) as error:
+            return error
+        return None
+
+    def close(self) -> None:
+        """Close the connection, if there is one."""
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def _connect(self, action: machine.Connect) -> None:
+        self._socket = socket.create_connection((action.address.host, action.address.port), action.timeout)
+        if action.credentials.tls is not None:
+            self._socket = action.credentials.tls.wrap_socket(self._socket)
+            action.credentials.check_peer(self._socket)
+        self._socket.sendall(action.request)

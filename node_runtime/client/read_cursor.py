@@ -1,0 +1,97 @@
+"""A reader's position in the log, and the check that the log is still the one it has been reading.
+
+A restored backup has the same name, keys and first rounds as the log that it replaces, so no identifier tells them apart. The
+content does: each message has its session and its time in microseconds. So a reader remembers the last bytes that it saw,
+and reads them again whenever it opens a connection or a file.
+"""
+
+from __future__ import annotations
+
+from node_runtime.client.entries import Entry, LogReplaced, Parser
+
+_REMEMBERED = 512  # bytes, at least; more, so that they begin with a whole line
+_MAX_REMEMBERED = 32 * 1024  # no line that nodes write is this long
+
+
+class Cursor:
+    """Takes bytes of the log in order, and returns the new ones. It begins behind the entry or offset `after`."""
+
+    def __init__(self, after: int | Entry | None = None) -> None:
+        """Raises: TypeError, ValueError for what is no position."""
+        self._expected = after if isinstance(after, Entry) else None
+        self._skips_entry = after is not None
+        self._seen = b""
+        self.start = _offset_of(after)  # where the remembered bytes begin: read from here after each interruption
+
+    @property
+    def position(self) -> int:
+        """The offset of the first byte that has not been seen."""
+        return self.start + len(self._seen)
+
+    def is_within(self, end: int) -> bool:
+        """Whether a log that ends at `end` is long enough for everything that this reader has seen."""
+        return end > self.position if self._skips_entry else end >= self.position
+
+    def accept(self, offset: int, data: bytes) -> bytes:
+        """Take `data`, which the log has at `offset`, and return the part that is new.
+
+        Raises: LogReplaced.
+        """
+        assert self.start <= offset <= self.position, (self.start, offset, self.position)
+        overlap = min(self.position - offset, len(data))
+        if not self._seen.startswith(data[:overlap], offset - self.start):
+            raise self.mismatch(f"it no longer has what was read before offset {self.position}")
+        new = data[overlap:]
+        if not new:
+            return b""
+        skipped = self._measure_first_entry(new) if self._skips_entry else 0
+        self._skips_entry = False
+        self._remember(new)
+        return new[skipped:]
+
+    def mismatch(self, evidence: str) -> LogReplaced:
+        """Return the error for a log that does not continue what was read."""
+        replaced = "The log was replaced (by a restored backup, `up --fresh` or `recover`)"
+        if self._skips_entry and self._expected is None:
+            return LogReplaced(f"{replaced}, or offset {self.start} is wrong: {evidence}.")
+        return LogReplaced(f"{replaced}: {evidence}.")
+
+    def _measure_first_entry(self, data: bytes) -> int:
+        """Return the size of the entry that `after` named.
+
+        Raises: LogReplaced.
+        """
+        parser = Parser(self.start)
+        entry = next(parser.feed(data), None)
+        if entry is None or entry.offset != self.start:
+            raise self.mismatch("no message begins there")
+        if self._expected is not None and _content(entry) != _content(self._expected):
+            raise self.mismatch(f"it has another message at offset {self.start}")
+        return data.index(b"\n", data.index(b"\n") + 1) + 1
+
+    def _remember(self, new: bytes) -> None:
+        seen = self._seen + new
+        latest_cut = max(0, len(seen) - _REMEMBERED)
+        cut = seen.rfind(b"\n", 0, latest_cut) + 1
+        if len(seen) - cut > _MAX_REMEMBERED:
+            cut = latest_cut
+        self._seen = seen[cut:]
+        self.start += cut
+
+
+def _content(entry: Entry) -> tuple[object, ...]:
+    """What an appended entry and the same one read back have in common."""
+    return entry.text, entry.session, entry.time
+
+
+def _offset_of(after: int | Entry | None) -> int:
+    if after is None:
+        return 0
+    offset = after.offset if isinstance(after, Entry) else after
+    if offset is None:
+        raise ValueError("after: this entry has no offset; of the entries of append_all, use the last one")
+    if not isinstance(offset, int) or isinstance(offset, bool):
+        raise TypeError(f"after: must be an entry or its offset, not {type(offset).__name__}")
+    if offset < 0:
+        raise ValueError(f"after: an offset is 0 or more, not {offset}")
+    return offset

@@ -1,0 +1,46 @@
+"""Reads the file of a cluster on this machine, without its nodes."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+CHUNK = 256 * 1024
+_COPY_DIRECTORY = re.compile(r"node_\d+")
+
+
+def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
+    """Return the next bytes from `offset` on; none if the file ends before it, or does not exist.
+
+    With `whole_lines`, a last line that is still being written is left out.
+
+    Raises: OSError.
+    """
+    try:
+        with path.open("rb") as file:
+            if offset > _size(path):  # seek() refuses offsets that no file can have
+                return b""
+            file.seek(offset)
+            data = file.read(CHUNK)
+    except FileNotFoundError:
+        return b""
+    if whole_lines and len(data) < CHUNK:
+        return data[: data.rfind(b"\n") + 1]
+    return data
+
+
+def find_furthest_copy(path: Path) -> Path:
+    """Return the longest copy if `path` is one node's copy of the file, and otherwise `path`.
+
+    Each copy is a prefix of the longest, and a node acknowledges only what its own copy has.
+    """
+    if not _COPY_DIRECTORY.fullmatch(path.parent.name) or (path.parent / ".votesync").exists():  # a shared file has its marks
+        return path
+    return max(path.parent.parent.glob(f"node_*/{path.name}"), key=_size, default=path)
+
+
+def _size(path: Path) -> int:
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0

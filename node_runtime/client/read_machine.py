@@ -1,0 +1,377 @@
+"""One read of the log, without I/O: which node to ask, when to give up on it, and when to use the local file instead.
+
+`Read.run` is a generator. It yields actions; a driver (`read_blocking`, `read_async`) carries each one out and sends back the
+result. The result of an action on a connection may be an error.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import ssl
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any, TypeVar
+
+from node_runtime.client.credentials import Access, Credentials
+from node_runtime.client.entries import ReadDenied
+from node_runtime.client.places import ClusterPlace
+from node_runtime.client.read_cursor import Cursor
+from node_runtime.protocol.config import Address
+
+MAX_REPLY = 256 * 1024  # bytes of a line from a node
+PATIENCE_S = 3.0  # silence after which a node is given up; nodes speak to following readers every second
+LOCAL_PATIENCE_S = 1.0  # how long nodes are tried if the file is on this machine
+POLL_S = 0.05  # between two looks at a local file that is followed
+WARN_AFTER_S = 5.0
+_MAX_PATIENCE_S = 30.0
+_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
+_LOCAL_AFTER_REFUSAL_S = 60.0
+_REPAIR_S = 5.0  # running nodes repair a file that was truncated within this time
+_PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5)  # after all nodes have failed once, twice, …
+_MIN_LOCATE_PAUSE_S = 1.0  # between two searches for the cluster, each of which may start a process
+_MAX_LOCATE_PAUSE_S = 15.0
+
+logger = logging.getLogger("votesync.log")
+
+
+@dataclass(frozen=True, slots=True)
+class Locate:
+    """Return the `ClusterPlace`; with `again`, look for it once more."""
+
+    again: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Connect:
+    """Connect to a node and send the request."""
+
+    address: Address
+    credentials: Credentials
+    request: bytes
+    timeout: float
+
+
+@dataclass(frozen=True, slots=True)
+class Receive:
+    """Return the next bytes from the node; none if it has closed the connection."""
+
+    timeout: float
+
+
+@dataclass(frozen=True, slots=True)
+class Disconnect:
+    """Close the connection, if there is one."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadFile:
+    """Return the next lines of the local file, or of its furthest copy."""
+
+    path: Path
+    offset: int
+
+
+@dataclass(frozen=True, slots=True)
+class Sleep:
+    """Wait."""
+
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class Deliver:
+    """Give the caller the next bytes of the log. While nothing arrives, this comes now and then without any."""
+
+    data: bytes
+
+
+Action = Locate | Connect | Receive | Disconnect | ReadFile | Sleep | Deliver
+_Result = TypeVar("_Result")
+Steps = Generator[Action, Any, _Result]
+
+
+class Cause(Enum):
+    """Why a node did not serve a read."""
+
+    SILENT = auto()  # it did not answer in time
+    UNREACHABLE = auto()  # nothing listens there, the connection broke, or it is no node
+    UNAVAILABLE = auto()  # it answered that it cannot serve the read now
+    TOO_OLD = auto()
+    DENIED = auto()
+    OTHER_CLUSTER = auto()
+
+
+_REFUSALS = (Cause.DENIED, Cause.OTHER_CLUSTER, Cause.TOO_OLD)  # asking the same node again does not help
+_CAUSES = {
+    "read_denied": Cause.DENIED,
+    "wrong_cluster": Cause.OTHER_CLUSTER,
+    # Only nodes that do not know `read` answer it with one of these.
+    "bad_request": Cause.TOO_OLD,
+    "no_token": Cause.TOO_OLD,
+    "wrong_token": Cause.TOO_OLD,
+}
+
+
+class NodeFailed(Exception):
+    """A node did not serve the read, or not to its end."""
+
+    def __init__(self, cause: Cause, detail: str) -> None:
+        super().__init__(detail)
+        self.cause = cause
+
+
+class Read:
+    """Reads from `cursor` on. `first_node` is any number; different ones spread readers over the nodes."""
+
+    def __init__(self, cursor: Cursor, *, follow: bool, timeout: float, clock: Callable[[], float], first_node: int) -> None:
+        self._cursor = cursor
+        self._follow = follow
+        self._timeout = timeout
+        self._clock = clock
+        self._next_node = first_node
+        self._locate_at = clock()
+        self._locate_pause = _MIN_LOCATE_PAUSE_S
+        self._note_progress()
+
+    def run(self) -> Steps[None]:
+        """Read to the end of the log, or follow it for ever.
+
+        Raises: LogReplaced, ReadDenied, TimeoutError; FileNotFoundError if the nodes are too old and the file is elsewhere.
+        """
+        place: ClusterPlace = yield Locate(again=False)
+        self._note_progress()
+        while True:
+            failures = yield from self._try_nodes(place)
+            if not failures:
+                return
+            if self._should_locate(failures):
+                before = place
+                place = yield Locate(again=True)
+                if _describe(place.access) != _describe(before.access):
+                    continue
+            refusal = _find_refusal(failures, len(place.access.nodes))
+            if place.output is not None:
+                is_long_enough = yield from self._read_file(place.output, is_refused=refusal is not None)
+                if is_long_enough and not self._follow:
+                    return
+                if is_long_enough:
+                    continue
+            elif refusal is not None:
+                raise self._refusal_error(refusal)
+            yield from self._pause(failures)
+
+    def _note_progress(self) -> None:
+        self._progress_at = self._clock()
+        self._failed_passes = 0
+        self._patience = PATIENCE_S
+        self._has_warned = False
+
+    def _deliver(self, data: bytes) -> Steps[None]:
+        yield Deliver(data)
+        self._note_progress()  # afterwards: the time that the caller takes is no node's fault
+
+    # --- over the network ---
+
+    def _try_nodes(self, place: ClusterPlace) -> Steps[list[NodeFailed]]:
+        """Try each node once. Return why they failed, or an empty list if the read is complete."""
+        nodes = place.access.nodes
+        failures: list[NodeFailed] = []
+        while len(failures) < len(nodes):
+            _, address = nodes[self._next_node % len(nodes)]
+            progress_at = self._progress_at
+            try:
+                yield from self._read_node(address, place.access, self._choose_patience(place))
+            except NodeFailed as failure:
+                if self._progress_at != progress_at:
+                    failures.clear()  # those before this node served are out of date
+                failures.append(NodeFailed(failure.cause, f"{address}: {failure}"))
+            else:
+                return []
+            yield Disconnect()
+            self._next_node += 1
+            if self._waited() >= (LOCAL_PATIENCE_S if self._can_use_file(place) else self._time_limit()):
+                break
+        return failures or [NodeFailed(Cause.UNREACHABLE, "the cluster has no nodes")]
+
+    def _can_use_file(self, place: ClusterPlace) -> bool:
+        """Whether the local file is there to fall back on: it has not just been tried in vain."""
+        return place.output is not None and not self._failed_passes
+
+    def _choose_patience(self, place: ClusterPlace) -> float:
+        """Return how long to wait for a node's first answer. A short timeout still has to leave time for a second node."""
+        patience = LOCAL_PATIENCE_S if self._can_use_file(place) else self._patience
+        limit = self._time_limit()
+        return max(0.001, min(patience, limit / 2, limit - self._waited()))
+
+    def _read_node(self, address: Address, access: Access, patience: float) -> Steps[None]:
+        """Read from one node until the read is complete.
+
+        Raises: NodeFailed, LogReplaced.
+        """
+        offset = self._cursor.start
+        request = _encode_request(access, offset, follow=self._follow)
+        _raise_if_failed((yield Connect(address, access.credentials, request, patience)))
+        rest = b""
+        while True:
+            received = _raise_if_failed((yield Receive(patience)))
+            *lines, rest = (rest + received).split(b"\n")
+            if not received or len(rest) > MAX_REPLY:
+                raise NodeFailed(Cause.UNREACHABLE, "this is no node" if received else "the connection was closed")
+            for line in lines:
+                reply = self._decode_reply(line)
+                if "end" in reply:
+                    self._check_end(offset)
+                    if not self._follow:
+                        return
+                    yield from self._deliver(b"")
+                    continue
+                data = _extract_data(reply, offset)
+                new = self._cursor.accept(offset, data)
+                offset += len(data)
+                if new:
+                    yield from self._deliver(new)
+            if lines:
+                patience = max(patience, min(PATIENCE_S, self._time_limit()))
+                self._locate_pause = _MIN_LOCATE_PAUSE_S
+
+    def _decode_reply(self, line: bytes) -> dict[str, Any]:
+        """Return a reply that is no error.
+
+        Raises: NodeFailed, LogReplaced.
+        """
+        try:
+            reply = json.loads(line)
+        except (ValueError, RecursionError):
+            reply = None
+        if not isinstance(reply, dict):
+            raise NodeFailed(Cause.UNREACHABLE, "this is no node")
+        if reply.get("ok") is True:
+            return reply
+        code = str(reply.get("code"))
+        if code == "bad_offset":
+            raise self._cursor.mismatch(str(reply.get("error")))
+        raise NodeFailed(_CAUSES.get(code, Cause.UNAVAILABLE), str(reply.get("error")))
+
+    def _check_end(self, end: int) -> None:
+        if not self._cursor.is_within(end):
+            raise self._cursor.mismatch(f"it ends at offset {end}, before this reader's position")
+
+    # --- from the local file ---
+
+    def _read_file(self, path: Path, *, is_refused: bool) -> Steps[bool]:
+        """Read the local file, or follow it for a while. Return False if it ends before this reader's position.
+
+        A file that is too short may only have lost its end, which the nodes know and repair. Running nodes that refuse to
+        serve reads cannot be asked, so they get the time for a repair.
+        """
+        until = self._clock() + (_LOCAL_AFTER_REFUSAL_S if is_refused else _LOCAL_S)
+        while True:
+            offset = self._cursor.start
+            data = yield ReadFile(path, offset)
+            new = self._cursor.accept(offset, data)
+            if not self._cursor.is_within(offset + len(data)):
+                if is_refused and self._waited() >= _REPAIR_S:
+                    raise self._cursor.mismatch(f"{path} ends before this reader's position")
+                return False
+            yield from self._deliver(new)
+            if new:
+                continue
+            if not self._follow:
+                return True
+            yield Sleep(POLL_S)
+            if self._clock() >= until:
+                return True
+
+    # --- when all nodes have failed ---
+
+    def _waited(self) -> float:
+        return self._clock() - self._progress_at
+
+    def _time_limit(self) -> float:
+        return float("inf") if self._follow else self._timeout
+
+    def _should_locate(self, failures: list[NodeFailed]) -> bool:
+        """Whether to check if the cluster has moved: none of its nodes answered, and the last check was a while ago."""
+        if any(failure.cause in (Cause.UNAVAILABLE, Cause.TOO_OLD) for failure in failures):
+            return False
+        if self._clock() < self._locate_at or self._waited() >= self._time_limit():
+            return False
+        self._locate_at = self._clock() + self._locate_pause
+        self._locate_pause = min(2 * self._locate_pause, _MAX_LOCATE_PAUSE_S)
+        return True
+
+    def _refusal_error(self, refusal: NodeFailed) -> Exception:
+        if refusal.cause is Cause.TOO_OLD:
+            return FileNotFoundError(
+                "The file is not on this machine, and the nodes are too old to send it. Upgrade them with `votesync up`."
+            )
+        if refusal.cause is Cause.OTHER_CLUSTER and self._cursor.position:
+            return self._cursor.mismatch(str(refusal))
+        return ReadDenied(f"Cannot read from {refusal}.")
+
+    def _pause(self, failures: list[NodeFailed]) -> Steps[None]:
+        """Wait before the nodes are tried again. A reader that follows never gives up, but warns.
+
+        Raises: TimeoutError.
+        """
+        reason = next((failure for failure in failures if failure.cause is Cause.UNAVAILABLE), failures[0])
+        if self._waited() >= self._time_limit():
+            raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
+        if self._follow and not self._has_warned and self._waited() >= min(WARN_AFTER_S, self._timeout):
+            self._has_warned = True
+            logger.warning("votesync: no node serves the read (%s); still trying", reason)
+        if any(failure.cause is Cause.SILENT for failure in failures):  # links may be slow, as in `live`
+            self._patience = min(2 * self._patience, _MAX_PATIENCE_S)
+        pause = _PAUSES_S[min(self._failed_passes, len(_PAUSES_S) - 1)]
+        self._failed_passes += 1
+        yield Deliver(b"")
+        yield Sleep(max(0.0, min(pause, self._time_limit() - self._waited())))
+
+
+def _encode_request(access: Access, offset: int, *, follow: bool) -> bytes:
+    request = {"op": "read", "offset": offset, "follow": follow, "cluster": access.cluster}
+    if access.credentials.read_token is not None:
+        request["read_token"] = access.credentials.read_token
+    return json.dumps(request).encode() + b"\n"
+
+
+def _raise_if_failed(result: Any) -> Any:
+    """Return the result of an action on a connection.
+
+    Raises: NodeFailed.
+    """
+    if isinstance(result, ssl.SSLCertVerificationError):
+        why = "its certificate is of another authority; get a new file from `votesync access`"
+        raise NodeFailed(Cause.DENIED, why)
+    if isinstance(result, TimeoutError):
+        raise NodeFailed(Cause.SILENT, "no answer")
+    if isinstance(result, Exception):
+        raise NodeFailed(Cause.UNREACHABLE, getattr(result, "strerror", None) or str(result))
+    return result
+
+
+def _extract_data(reply: dict[str, Any], offset: int) -> bytes:
+    """Return the bytes of a reply, which has to continue at `offset`.
+
+    Raises: NodeFailed.
+    """
+    text = reply.get("data")
+    if not isinstance(text, str) or reply.get("offset") != offset:
+        raise NodeFailed(Cause.UNREACHABLE, "this is no node")
+    return text.encode(errors="replace")
+
+
+def _find_refusal(failures: list[NodeFailed], node_count: int) -> NodeFailed | None:
+    """Return why the cluster refuses this read for good, if most of its nodes do."""
+    refusals = [failure for failure in failures if failure.cause in _REFUSALS]
+    if 2 * len(refusals) <= node_count:
+        return None
+    return min(refusals, key=lambda failure: _REFUSALS.index(failure.cause))
+
+
+def _describe(access: Access) -> tuple[object, ...]:
+    """What of an `Access` can be compared; its TLS context is a new object each time."""
+    return access.cluster, access.nodes, access.credentials.read_token
