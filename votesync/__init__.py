@@ -18,14 +18,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from node_runtime.client.entries import Entry
+    from node_runtime.client.entries import Entry, LogReplaced
     from node_runtime.client.log import AsyncLog, Log, NotWritten, Unknown, open, open_async
     from node_runtime.client.log_handler import LogHandler
     from node_runtime.client.places import NoClusterError
 
-__all__ = ["AsyncLog", "Entry", "Log", "LogHandler", "NoClusterError", "NotWritten", "Unknown", "open", "open_async"]
+__all__ = [
+    "AsyncLog",
+    "Entry",
+    "Log",
+    "LogHandler",
+    "LogReplaced",
+    "NoClusterError",
+    "NotWritten",
+    "Unknown",
+    "open",
+    "open_async",
+]
 
-_PLACES = {"Entry": "entries", "LogHandler": "log_handler", "NoClusterError": "places"}
+_PLACES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries", "NoClusterError": "places"}
 
 
 def __getattr__(name: str) -> Any:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import NamedTuple
 
-from node_runtime.client.read_file import read_chunk
 from node_runtime.errors import NodeError
 from node_runtime.protocol.blocks import parse_body
 
@@ -76,24 +74,3 @@ def _parse(data: bytes, offset: int) -> Iterator[Entry]:
             yield Entry(text, "", _EPOCH, node, offset + block.start())
         else:
             yield Entry(body.text, body.session, moment(float(body.time)), node, offset + block.start())
-
-
-class EntryReader:
-    """A position in the file. `news` returns what has been written since the last call, in whole entries."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self._position = 0
-        self._parser = Parser()
-        self._first: Entry | None = None  # tells this log from the next one
-
-    def news(self) -> Iterator[Entry]:
-        """Yield the next entries."""
-        first = next(Parser().feed(read_chunk(self.path, 0)), None)
-        if first is not None and self._first not in (None, first):  # after `up --fresh`
-            self._position = 0
-            self._parser = Parser()
-        self._first = first or self._first
-        while chunk := read_chunk(self.path, self._position):
-            self._position += len(chunk)
-            yield from self._parser.feed(chunk)

@@ -22,17 +22,17 @@ from node_runtime.client.background import Callbacks, exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, AwaitCalls, Call, Closed, Flush
 from node_runtime.client.credentials import AccessError
-from node_runtime.client.entries import Entry, EntryReader, moment
+from node_runtime.client.entries import Entry, moment
 from node_runtime.client.link import AsyncDriver, ask_last_seq
-from node_runtime.client.places import ClusterPlace, Locator, NoClusterError, Where
+from node_runtime.client.places import Locator, NoClusterError, Where
+from node_runtime.client.read_async import read_entries_async
+from node_runtime.client.read_blocking import read_entries
 from node_runtime.client.sockets import query_last_seq
 from node_runtime.client.writer import LOGGER, Settings, Writer
 from node_runtime.errors import NodeError
 
 TIMEOUT = 30.0  # seconds
 _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
-LOOK = 0.05  # seconds between two looks at a file that is followed
-_AT_ONCE = 1000  # entries that are read before other tasks get a turn
 
 
 class NotWritten(NodeError):
@@ -216,20 +216,14 @@ class AsyncLog:
             addresses = [address for _, address in access.nodes]
             return await ask_last_seq(addresses, error.session, access.cluster, access.credentials) >= error.seq
 
-    async def read(self, *, follow: bool = False) -> AsyncIterator[Entry]:
-        """Everybody's entries, in the one order; with `follow`, also those to come.
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
+        """Return everybody's entries, in the one order: all that were acknowledged so far, and with `follow` those to come.
 
-        Raises: FileNotFoundError if the file is on another machine.
+        `after` is an entry that was read before, or its offset; the entries behind it are returned.
+
+        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
-        reader = _reader(self.locator.place())
-        while True:
-            for count, entry in enumerate(reader.news(), 1):
-                yield entry
-                if count % _AT_ONCE == 0:
-                    await asyncio.sleep(0)
-            if not follow:
-                return
-            await asyncio.sleep(LOOK)
+        return read_entries_async(self.locator, after=after, follow=follow, timeout=self.timeout)
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
@@ -393,17 +387,14 @@ class Log:
         """
         return query_last_seq(self._settings.locator.place(), error.session, self._timeout) >= error.seq
 
-    def read(self, *, follow: bool = False) -> Iterator[Entry]:
-        """Everybody's entries, in the one order; with `follow`, also those to come.
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
+        """Return everybody's entries, in the one order: all that were acknowledged so far, and with `follow` those to come.
 
-        Raises: FileNotFoundError if the file is on another machine.
+        `after` is an entry that was read before, or its offset; the entries behind it are returned.
+
+        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
-        reader = _reader(self._settings.locator.place())
-        while True:
-            yield from reader.news()
-            if not follow:
-                return
-            time.sleep(LOOK)
+        return read_entries(self._settings.locator, after=after, follow=follow, timeout=self._timeout)
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
@@ -485,9 +476,3 @@ def _entries_of(call: Append) -> list[Entry]:
         failure = NotWritten(f"Not written: {call.error}.")
     failure.written = entries
     raise failure
-
-
-def _reader(place: ClusterPlace) -> EntryReader:
-    if place.output is None:
-        raise FileNotFoundError("The shared file is not on this machine: open the log in the directory of its cluster.")
-    return EntryReader(place.output)

@@ -10,8 +10,6 @@ import pytest
 
 import votesync
 from node_runtime.client import background, writer
-from node_runtime.client.entries import EntryReader
-from node_runtime.protocol.blocks import render_block
 from tests.cli import votesync as votesync_in
 from tests.component.gateway_node import OneNode
 from tests.component.test_log import run as run_program
@@ -177,10 +175,3 @@ for number in range(10):
     run_program(program, cluster.directory)
     assert len(texts(cluster.directory, "cramped")) == 10
     assert not (cluster.history / "cramped.jsonl").exists()
-
-
-def test_a_reader_follows_into_a_fresh_log_but_repeats_nothing_of_a_repaired_one(tmp_path):
-    reader = EntryReader(tmp_path / "output.txt")
-    for content, news in [("ab", "ab"), ("", ""), ("a", ""), ("abc", "c"), ("x", "x")]:
-        reader.path.write_bytes(b"".join(render_block(0, text) for text in content))
-        assert [entry.text for entry in reader.news()] == list(news)
