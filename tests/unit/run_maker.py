@@ -20,6 +20,7 @@ from tests.unit.verify.verify_maker import Row, blocks, closed, write_history
 from votesync_cli.commands.report import report_on
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.runs.case import Case
+from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording, read_recording
 
 EPOCH = 1_700_000_000  # Unix seconds at the zero of the clock
@@ -237,9 +238,16 @@ class RunMaker:
         return [encode(event).decode() for event in self.logs[node]]
 
     def recording(self) -> Recording:
-        """The run as `explain` and `timeline` read it."""
-        histories = ([json.dumps(line).encode() for line in lines] for lines in self.histories.values())
-        return read_recording(map(self.log_lines, self.logs), histories)
+        """The whole run, decoded."""
+        return read_recording(map(self.log_lines, self.logs), self.history_lines())
+
+    def history_lines(self) -> list[list[bytes]]:
+        """The lines of each client's history."""
+        return [[json.dumps(line).encode() for line in lines] for lines in self.histories.values()]
+
+    def index_votes(self) -> VoteLogIndex:
+        """The vote logs, indexed."""
+        return VoteLogIndex(line for node in self.logs for line in self.log_lines(node))
 
     def lines(self) -> list[bytes]:
         """The shared file's."""

@@ -17,8 +17,8 @@ from votesync_cli.votes.recording import read_recording
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:
     """What is told of a block of the made-up run, or of its round."""
     if wanted.message:
-        return explain_message(question, wanted.message, maker.recording(), maker.lines())
-    return explain_line(question, wanted.line, maker.recording(), maker.lines())
+        return explain_message(question, wanted.message, maker.index_votes(), maker.history_lines, maker.lines())
+    return explain_line(question, wanted.line, maker.index_votes(), maker.history_lines, maker.lines())
 
 
 @pytest.mark.parametrize(("line", "session", "at"), [(1, "1", 0), (2, "1", 0), (3, "0", 1), (6, "3", 2), (8, "0", 0)])

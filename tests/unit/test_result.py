@@ -6,6 +6,7 @@ from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.engines.base import NodeStatus, Observed
 from votesync_cli.engines.plan import Operation
+from votesync_cli.progress import redirect_progress, track
 from votesync_cli.result import Answer, Said, Table
 from votesync_cli.views.page import text
 
@@ -115,3 +116,10 @@ def test_a_dry_run_shows_each_step_and_its_reason():
 def test_a_message_has_its_facts_as_json():
     result = Said("kill", "It was killed.", {"service": "cluster_sync_1"})
     assert (result.page, list(result.to_json())) == (("It was killed.",), [{"verb": "kill", "service": "cluster_sync_1"}])
+
+
+def test_progress_is_reported_only_for_work_that_takes_a_while():
+    lines, clock = [], iter([0.0, 0.0, 1.0, 4.0, 4.0, 5.0]).__next__
+    with redirect_progress(lines.append):
+        assert list(track("abcd", "Reading", clock)) == list("abcd")
+    assert lines == ["Reading: 50%"]

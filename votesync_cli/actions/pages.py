@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -10,23 +10,31 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline, draw_timeline
 from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_data
 from votesync_cli.insight.timeline.verdict import mark
-from votesync_cli.progress import say
+from votesync_cli.progress import say, track
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.runs.case import Case
 from votesync_cli.votes.blocks import rounds_in
-from votesync_cli.votes.recording import Recording
+from votesync_cli.votes.log_index import VoteLogIndex
+from votesync_cli.votes.recording import Recording, add_histories
 
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
 def votes_to_draw(case: Case) -> Recording:
     """The recording of a case. Raises: Inconclusive if it has no votes."""
-    recording = case.recording()
+    index = case.index_votes()
+    recording = index.read_rounds(index.rounds)
+    add_histories(recording, case.history_lines())
     if not recording.events:
         hint = "Name a recorded run (--run latest) or log files (--votes), or start a cluster with `votesync up`."
         raise Inconclusive("There are no vote logs.", hint)
     return recording
+
+
+def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
+    """Decode all rounds of a run, a window at a time, and show the progress."""
+    return map(index.read_rounds, track(index.split_rounds(), "Reading the rounds"))
 
 
 def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, choice: DiagramScope = EVERYTHING) -> Timeline:

@@ -102,12 +102,13 @@ class ClusterControls:
     def explain(self, view: RoundView) -> Result:
         """Like `votesync explain r7`."""
         case = Case.live(self.project, self.engine)
-        return explain_round(f"r{view.round}", view.round, case.recording(clients=False, since=view.ts - MARGIN), case.lines())
+        return explain_round(f"r{view.round}", view.round, case.index_votes(since=view.ts - MARGIN), case.lines())
 
     def timeline(self, first: RoundView) -> Timeline:
         """Like `votesync timeline --rounds 7..`."""
         case = Case.live(self.project, self.engine)
-        return draw_timeline(case.recording(clients=False, since=first.ts - MARGIN), DiagramScope(first.round))
+        index = case.index_votes(since=first.ts - MARGIN)
+        return draw_timeline(index.read_rounds(index.rounds), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:
         """The last lines of a node's log, in words."""

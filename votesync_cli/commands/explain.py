@@ -40,15 +40,15 @@ def explain(
         raise UsageError(f"{what!r} is not a line, a round or a message.", hint)
     overrides = Overrides(history, votes).checked()
     with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
-        recording = case.recording(earlier=True)
+        index = case.index_votes(earlier=True)
     if asked["round"]:
-        return explain_round(what, int(asked["round"]), recording, case.lines())
+        return explain_round(what, int(asked["round"]), index, case.lines())
     if asked["session"]:
-        return explain_message(what, (asked["session"], int(asked["seq"])), recording, case.lines())
+        return explain_message(what, (asked["session"], int(asked["seq"])), index, case.history_lines, case.lines())
     if not case.file.is_file():
         raise Inconclusive("There is no output.txt.", "Name a recorded run with --run, or ask for a round (r12).")
     line = int(asked["line"])
-    explanation = explain_line(what, line, recording, case.lines())
+    explanation = explain_line(what, line, index, case.history_lines, case.lines())
     if explanation is None:
         raise Inconclusive(f"{case.file} has no block or separator on line {line}.", "To count its lines: wc -l output.txt")
     return explanation

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.pages import save_page
+from votesync_cli.actions.pages import read_windows, save_page
 from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
@@ -18,6 +18,7 @@ from votesync_cli.insight.report.markdown import report_markdown
 from votesync_cli.insight.report.model import Material, RunReport, build_report
 from votesync_cli.insight.report.page import report_html
 from votesync_cli.insight.report.plots import report_plots
+from votesync_cli.insight.report.scan import scan_rounds
 from votesync_cli.insight.report.tables import headline
 from votesync_cli.insight.timeline.verdict import locate_violations
 from votesync_cli.project import project_files
@@ -71,7 +72,9 @@ def report(
 def report_on(case: Case) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
     evidence = replace(case.evidence(keep_logs=True), notes=())  # the report has notes of its own
-    histories, recording = evidence.histories, case.recording(clients=False)
+    histories = evidence.histories
+    index = case.index_votes()
+    recording = index.read_outline()
     if not (case.file.is_file() or histories or recording.events):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
@@ -81,8 +84,10 @@ def report_on(case: Case) -> RunReport:
     order = OrderReader(histories, people.sends if people else {})
     file = project_files.from_here(case.file)  # readers of the report have other directories
     verdict = check(file, evidence, case.size, observers=[order.feed]) if file.is_file() else None
-    violations = locate_violations(recording, verdict.to_json() if verdict else (), case.lines())
-    material = Material(recording, case.deeds(), people, verdict, violations, order.result() if case.size else None)
+    del evidence  # the checker's copy of the votes is large, and no longer needed
+    scan = scan_rounds(recording, read_windows(index))
+    violations = locate_violations(scan.spells, scan.rounds_by_offset, verdict.to_json() if verdict else (), case.lines())
+    material = Material(index, scan, case.deeds(), people, verdict, violations, order.result() if case.size else None)
     return build_report(case.title, material, tuple(_notes(case, recording, people)))
 
 

@@ -1,6 +1,6 @@
 """A `Case` is all the evidence of one run. Every verb that looks at a run gets one, and asks nobody else.
 
-`open_case` finds the evidence. `Case.evidence` reads it for the checker, `Case.recording` for display.
+`open_case` finds the evidence. `Case.evidence` reads it for the checker, `Case.index_votes` for display.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.rules_journal import journal_dirs
 from votesync_cli.verify.vote_evidence import VoteBook, load_votes
-from votesync_cli.votes.recording import Deed, Recording, deeds_of, pauses, read_recording
+from votesync_cli.votes.log_index import VoteLogIndex
+from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
 PATIENCE = 2.0  # seconds for a round to be written to its end, and for the leader to log it: longer than an election
 
@@ -226,15 +227,19 @@ class Case:
 
     # --- for display ---
 
-    def recording(self, *, clients: bool = True, earlier: bool = False, since: float | None = None) -> Recording:
-        """The votes on one time axis: with the histories of the `clients`, with `earlier` runs, or only `since` a Unix time."""
+    def index_votes(self, *, earlier: bool = False, since: float | None = None) -> VoteLogIndex:
+        """Index the vote logs: with those of `earlier` runs, or only `since` a Unix time."""
         for problem in self.problems:
             say(problem)
-        logs = [self._earlier_lines() if earlier else (), self._vote_lines(since)]
-        recording = read_recording(logs, map(lines_of, files_in(self.history, "*.jsonl") if clients else ()))
-        if not self.overrides.votes:  # other logs may be those of another run
-            recording.paused = pauses(self.deeds(), recording.base, recording.events[-1].t if recording.events else 0)
-        return recording
+        index = VoteLogIndex(chain(self._earlier_lines() if earlier else (), self._vote_lines(since)))
+        outline = index.read_outline()
+        if outline.events and not self.overrides.votes:  # other logs may be those of another run
+            index.paused = pauses(self.deeds(), outline.base, outline.events[-1].t)
+        return index
+
+    def history_lines(self) -> Iterator[Iterator[bytes]]:
+        """Return the lines of each client's history."""
+        return map(lines_of, files_in(self.history, "*.jsonl"))
 
     def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
         try:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -83,13 +84,21 @@ class Recording:
     @property
     def clock_notes(self) -> list[str]:
         """A caveat if not all events were logged by the same clock."""
-        note = f"{self.by_wall:,} events are placed by wall-clock time, since another machine logged them."
+        note = "Some events are placed by wall-clock time, since another machine logged them."
         return [note] if self.by_wall else []
 
     @property
     def rounds_by_offset(self) -> dict[int, int]:
         """The numbers of the rounds, by where they begin in the file."""
         return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
+
+    def limited_to(self, rounds: range) -> Recording:
+        """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
+        limited = copy(self)
+        limited.traces = {number: trace for number, trace in self.traces.items() if number in rounds}
+        limited.rounds = [view for view in self.rounds if view.round in rounds]
+        limited.sent = {}
+        return limited
 
 
 def session_key(session: str) -> tuple[int, int, str]:
@@ -102,18 +111,27 @@ def read_recording(logs: Iterable[Iterable[str | bytes]], histories: Iterable[It
 
     Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
     """
-    reader = LogReader()
-    out = from_events([event for log in logs for line in log if (event := reader.read(line)) is not None])
+    recording = from_events(read_events(line for log in logs for line in log))
+    add_histories(recording, histories)
+    return recording
+
+
+def read_events(lines: Iterable[str | bytes]) -> list[Event]:
+    """Decode the lines of vote logs, and skip those that are no events."""
+    return [event for event in map(LogReader().read, lines) if event is not None]
+
+
+def add_histories(recording: Recording, histories: Iterable[Iterable[bytes]]) -> None:
+    """Add the messages of client histories to a recording."""
     for history in histories:
-        _read_history(history, out)
-    return out
+        _read_history(history, recording)
 
 
 def from_events(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
     """What `read_recording` makes of the vote logs alone; those of each node have to be in order."""
     out = Recording(members=members)
     if events:
-        out.base = _base(events) if base is None else base
+        out.base = find_base(events) if base is None else base
         newest = max(event.before.cluster for event in events)
         out.events = _aligned([event for event in events if event.before.cluster == newest], out.base, out)
         out.rounds, out.traces = fold_rounds(out.events)
@@ -125,8 +143,8 @@ def onto_axis(zero: int, base: int | None) -> int:
     return zero - base if base is not None and abs(zero - base) >= SAME_CLOCK else 0
 
 
-def _base(events: Sequence[Event]) -> int:
-    """The start of the clock that most nodes share, in Unix microseconds."""
+def find_base(events: Sequence[Event]) -> int:
+    """Return the start of the clock that most nodes share, in Unix microseconds."""
     starts = [event for event in events if isinstance(event, Start)]
     bases = sorted(int(event.ts * 1e6) - event.t for event in starts or events)
     return bases[len(bases) // 2]

@@ -14,11 +14,13 @@ from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, 
 from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
 from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, stretches
 from votesync_cli.insight.report.moments import Highlight, draw_highlights, find_highlights
-from votesync_cli.insight.report.nodes import VoteStats, votes
+from votesync_cli.insight.report.nodes import VoteStats
+from votesync_cli.insight.report.scan import RoundScan
 from votesync_cli.insight.report.story import run_story
 from votesync_cli.insight.timeline.diagram import Violation, whole_bands
 from votesync_cli.verify.verdict import Report
 from votesync_cli.votes.events import Leader, Start
+from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Deed, Recording, pauses
 
 NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
@@ -34,7 +36,8 @@ MISSING = {  # notes for the sections that lack evidence
 class Material(NamedTuple):
     """The evidence, and what the checker found."""
 
-    recording: Recording
+    votes: VoteLogIndex
+    scan: RoundScan
     deeds: Sequence[Deed]
     clients: Clients | None
     verdict: Report | None
@@ -122,14 +125,15 @@ def _plain(value: object) -> Any:
 
 def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunReport:
     """Compose the report."""
-    recording, deeds, people, verdict, violations, order = material
-    seen = votes(recording)
+    index, scan, deeds, people, verdict, violations, order = material
+    recording = index.read_outline()
+    seen = scan.stats
     busy = _busy(seen, people or Clients()) or (recording.events[0].t if recording.events else 0,) * 2
     zero, end = _shown(recording, busy)
-    highlights = find_highlights(seen.rounds, recording, violations)
+    highlights = find_highlights(seen.rounds, recording.events, scan.failures, violations)
     base = recording.base
     ordered = sorted(people.waits) if people is not None else []
-    recording.paused = pauses(deeds, base, end)
+    recording.paused = index.paused = pauses(deeds, base, end)
     happened = sorted([*event_rows(recording.events), *by_hand(deeds, base)], key=lambda event: event.t)
     broken = _faults(recording, busy[1])
     has = {"file": verdict, "histories": people, "votes": recording.events}
@@ -153,7 +157,7 @@ def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunR
         order_by="" if order is None else "the histories" if people else "the file",
         events=[event._replace(t=event.t - zero) for event in happened],
         stretches=[s._replace(start=s.start - zero, end=s.end - zero) for s in broken],
-        moments=[replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, recording, violations)],
+        moments=[replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, index, violations)],
         missing={name: note for name, note in MISSING.items() if not has[name]},
         notes=notes,
         votes=_from_zero(seen, zero),

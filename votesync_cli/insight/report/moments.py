@@ -6,7 +6,7 @@ A moment is a few consecutive rounds; overlapping ones are merged. Only the most
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import NamedTuple
@@ -16,7 +16,7 @@ from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, Violat
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timing import replaced
 from votesync_cli.votes.events import Election, Event, Leader
-from votesync_cli.votes.recording import Recording
+from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.rounds import RoundTrace
 from votesync_cli.votes.text import duration
 from votesync_cli.votes.wording import phrase
@@ -63,12 +63,14 @@ class Highlight:
         return f"round {self.first}" if self.first == self.last else f"rounds {self.first} to {self.last}"
 
 
-def find_highlights(rounds: Sequence[RoundStats], recorded: Recording, broken: Iterable[Violation]) -> list[Highlight]:
-    """Find the moments, in the order of time."""
+def find_highlights(
+    rounds: Sequence[RoundStats], events: Iterable[Event], failures: Iterable[tuple[int, Reason]], broken: Iterable[Violation]
+) -> list[Highlight]:
+    """Find the moments, in the order of time. `failures` has what `find_failures` found, with the numbers of the rounds."""
     ordered = sorted(rounds, key=attrgetter("start"))
     place = {round_.round: number for number, round_ in enumerate(ordered)}
-    wanted = [*_elections(ordered, recorded.events)]
-    wanted += [(place[of], place[of], reason) for of, reason in _reasons(ordered, recorded.traces, broken) if of in place]
+    wanted = [*_elections(ordered, events)]
+    wanted += [(place[of], place[of], reason) for of, reason in _reasons(ordered, failures, broken) if of in place]
     joined: list[tuple[int, int, list[Reason]]] = []
     for a, b, reason in sorted(wanted, key=lambda item: (item[0], item[1])):
         if joined and a <= joined[-1][1] and (b <= joined[-1][1] or b - joined[-1][0] < WIDEST):
@@ -86,20 +88,20 @@ def _moment(rounds: Sequence[RoundStats], a: int, b: int, reasons: Iterable[Reas
 
 
 def _reasons(
-    rounds: Sequence[RoundStats], traces: Mapping[int, RoundTrace], broken: Iterable[Violation]
+    rounds: Sequence[RoundStats], failures: Iterable[tuple[int, Reason]], broken: Iterable[Violation]
 ) -> Iterator[tuple[int, Reason]]:
     for violation in broken:
         if violation.round is not None:
             yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
-    for index, trace in traces.items():
-        yield from ((index, reason) for reason in _failures(trace))
+    yield from failures
     slow = sorted((round_ for round_ in rounds if round_.state in ("written", "decided")), key=lambda round_: -round_.took)
     for rank, round_ in enumerate(slow[:SLOWEST] if len(slow) > 1 else slow):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
         yield round_.round, Reason("slow", f"{which}: {duration(round_.took)} from proposal to end")
 
 
-def _failures(trace: RoundTrace) -> Iterator[Reason]:
+def find_failures(trace: RoundTrace) -> Iterator[Reason]:
+    """Return what went wrong in a round: stalled turns, votes against it, and proposals that were replaced."""
     yield from (Reason("stall", phrase(stall)) for stall in trace.timeouts)
     anew = [grant for grant in trace.grants if grant.attempt]
     if anew and not trace.timeouts:
@@ -132,14 +134,14 @@ def _elections(rounds: Sequence[RoundStats], logged: Iterable[Event]) -> Iterato
 # --- pictures ---
 
 
-def draw_highlights(highlights: Sequence[Highlight], recorded: Recording, broken: Iterable[Violation]) -> list[Highlight]:
+def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, broken: Iterable[Violation]) -> list[Highlight]:
     """Draw the most interesting ones."""
     out, room = dict(zip(highlights, highlights, strict=True)), PICTURES
     for place, moment in enumerate(sorted(highlights, key=lambda moment: (moment.rank, moment.start))):
         if place >= DRAWN:
             out[moment] = replace(moment, undrawn=f"only the {DRAWN} most interesting moments are drawn")
             continue
-        picture = _window(moment, recorded, broken)
+        picture = _window(moment, votes, broken)
         parts = svg(picture, f"Space-time diagram of {moment.name}", styled=False) if len(picture.marks) <= MOST_EVENTS else ()
         text = "".join(parts)
         if text and len(text) <= room:
@@ -150,9 +152,10 @@ def draw_highlights(highlights: Sequence[Highlight], recorded: Recording, broken
     return list(out.values())
 
 
-def _window(moment: Highlight, recorded: Recording, broken: Iterable[Violation]) -> Timeline:
+def _window(moment: Highlight, votes: VoteLogIndex, broken: Iterable[Violation]) -> Timeline:
     """The diagram of a moment."""
-    picture = draw_timeline(recorded, DiagramScope(moment.first, moment.last))
+    stop = votes.rounds.stop if moment.last is None else moment.last + 1
+    picture = draw_timeline(votes.read_rounds(range(moment.first, stop)), DiagramScope(moment.first, moment.last))
     spells = {spell.round: spell for spell in picture.rounds}
     for violation in broken:
         if violation.round in spells:

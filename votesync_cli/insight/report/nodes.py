@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from votesync_cli.insight.timing import holds, spell_of
 from votesync_cli.votes.events import Election, Event, Leader, PeerDown, Start, StepDown, Stop
 from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.rounds import RoundView
+from votesync_cli.votes.rounds import RoundState, RoundView
 
 DIED = "the connection was lost"
 
@@ -21,7 +21,7 @@ class RoundStats(NamedTuple):
     round: int
     start: int
     end: int
-    state: str
+    state: RoundState
     term: int | None
     leader: int | None
     messages: int
@@ -80,10 +80,19 @@ class VoteStats:
     leaderless: int = 0  # microseconds without a leader
 
 
-def votes(recording: Recording) -> VoteStats:
-    """Compute them."""
-    out = VoteStats(nodes=[NodeStats(node) for node in recording.nodes])
+def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> VoteStats:
+    """Compute the statistics of a run from what happened between its rounds, and from its rounds, a window at a time."""
+    out = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
     own = {row.node: row for row in out.nodes}
+    for window in windows:
+        _add_rounds(out, own, window)
+    out.rounds.sort(key=lambda stats: (stats.start, stats.round))
+    out.reigns = list(find_reigns(outline.events))
+    _lead(out, own, outline.events)
+    return out
+
+
+def _add_rounds(out: VoteStats, own: Mapping[int, NodeStats], recording: Recording) -> None:
     for view in recording.rounds:
         _count(view, own)
         out.states[view.state] += 1
@@ -97,10 +106,6 @@ def votes(recording: Recording) -> VoteStats:
             if held.writer in own:
                 own[held.writer].held += held.end - held.start
         out.stalls += len(trace.timeouts)
-    out.rounds.sort(key=lambda one: (one.start, one.round))
-    out.reigns = list(find_reigns(recording.events))
-    _lead(out, own, recording.events)
-    return out
 
 
 def _count(view: RoundView, own: Mapping[int, NodeStats]) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
-from votesync_cli.insight.timing import spell_of
+from votesync_cli.insight.timing import Spell
 from votesync_cli.jsonlines import json_object
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.recording import Recording
@@ -27,10 +27,20 @@ def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
     return rows
 
 
-def mark(picture: Timeline, recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> None:
-    """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it."""
+def mark(
+    picture: Timeline,
+    recording: Recording,
+    verdict: Iterable[Mapping[str, Any]],
+    file: Iterable[bytes],
+    rounds_by_offset: Mapping[int, int] | None = None,
+) -> None:
+    """Add the violations in the rows of a verdict to the diagram, or a note if they are outside of it.
+
+    `rounds_by_offset` is needed if the recording does not have the rounds of the diagram.
+    """
+    numbers = recording.rounds_by_offset if rounds_by_offset is None else rounds_by_offset
     failed = [(row, row.get("counterexample") or {}) for row in verdict if row.get("status") == "FAIL"]
-    round_of_line = _rounds_of_lines({line for _, example in failed for line in _lines(example)}, recording, file)
+    round_of_line = _rounds_of_lines({line for _, example in failed for line in _lines(example)}, numbers, file)
     spells = {spell.round: spell for spell in picture.rounds}
     for row, example in failed:
         rule, many = str(row.get("rule")), row.get("violations") or 1
@@ -50,10 +60,12 @@ def mark(picture: Timeline, recording: Recording, verdict: Iterable[Mapping[str,
     picture.violations.sort(key=lambda violation: violation.start)
 
 
-def locate_violations(recording: Recording, verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]) -> list[Violation]:
-    """The violations of a whole run at their rounds, without drawing it."""
-    picture = Timeline(rounds=list(filter(None, map(spell_of, recording.traces.values()))))
-    mark(picture, recording, verdict, file)
+def locate_violations(
+    spells: list[Spell], rounds_by_offset: Mapping[int, int], verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]
+) -> list[Violation]:
+    """Return the violations of a whole run at their rounds, without drawing it."""
+    picture = Timeline(rounds=spells)
+    mark(picture, Recording(), verdict, file, rounds_by_offset)
     return picture.violations
 
 
@@ -62,8 +74,8 @@ def _lines(example: Mapping[str, Any]) -> list[int]:
     return [place["line"] for place in example.get("places") or () if place.get("line") and not place.get("source")]
 
 
-def _rounds_of_lines(lines: set[int], recording: Recording, file: Iterable[bytes]) -> dict[int, int | None]:
-    numbers, out = recording.rounds_by_offset, dict[int, int | None]()
+def _rounds_of_lines(lines: set[int], numbers: Mapping[int, int], file: Iterable[bytes]) -> dict[int, int | None]:
+    out: dict[int, int | None] = {}
     for round_ in rounds_in(file if lines else ()):
         out |= {line: numbers.get(round_.start) for line in lines if round_.first <= line <= (round_.last or line)}
         if len(out) == len(lines):

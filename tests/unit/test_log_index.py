@@ -1,0 +1,96 @@
+"""The index of vote logs: some rounds are decoded without the others, and come out as they do when everything is decoded."""
+
+import json
+
+import pytest
+
+from tests.unit.run_maker import RunMaker
+from votesync_cli.insight.explain import build_explanation
+from votesync_cli.insight.lookup import explain_line, explain_message
+from votesync_cli.insight.report.scan import scan_rounds
+from votesync_cli.insight.timeline.diagram import DiagramScope, draw_timeline, whole_bands
+from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.votes.log_index import VoteLogIndex
+
+
+@pytest.fixture(scope="module")
+def maker():
+    """A run of many chunks, with a node that misses rounds, a stalled turn, dead leaders and proposals that were replaced."""
+    maker = RunMaker(3)
+    for cycle in range(3):
+        for _ in range(120):
+            maker.round(0, 1, 2)
+        follower = (maker.leader + 1) % 3
+        maker.burst(60, silent={follower})
+        maker.round(follower, stalls=follower)
+        maker.round(0, no={follower})
+        maker.propose_in_vain(3)
+        maker.elect(follower)
+        maker.burst(40)
+        dead = maker.leader
+        maker.die_half_way(decided=cycle == 0, logged=cycle < 2)
+        maker.elect((dead + 1) % 3)
+        maker.burst(30)
+        maker.start(dead)
+    maker.round(1)
+    return maker
+
+
+@pytest.fixture(scope="module")
+def whole(maker):
+    return maker.recording()
+
+
+@pytest.fixture(scope="module", params=["by node", "by time"])
+def index(request, maker):
+    if request.param == "by node":
+        return maker.index_votes()
+    return VoteLogIndex(json.dumps(event, separators=(",", ":")) for event in maker.merged())
+
+
+def windows_of(index, size):
+    return [index.read_rounds(range(first, first + size)) for first in range(0, index.rounds.stop, size)]
+
+
+def test_windows_have_the_rounds_and_statistics_of_the_whole_run(index, whole):
+    windows = windows_of(index, 61)
+    assert [view for window in windows for view in window.rounds] == whole.rounds
+    assert scan_rounds(index.read_outline(), windows) == scan_rounds(whole, [whole])
+    assert whole_bands(index.read_outline()) == whole_bands(whole)
+    assert [number for rounds in index.split_rounds() for number in rounds if number in whole.traces] == sorted(whole.traces)
+
+
+def test_a_diagram_of_a_few_rounds_is_the_same(index, whole):
+    for first in 2, 180, 226, 480, index.rounds[-1] - 3:
+        scope = DiagramScope(first, first + 6)
+        window = index.read_rounds(range(first, first + 7))
+        assert list(draw_timeline(window, scope).to_json()) == list(draw_timeline(whole, scope).to_json())
+
+
+def test_a_line_is_explained_as_with_all_evidence(index, maker, whole):
+    for place in list(rounds_in(maker.lines()))[::181]:
+        answer = explain_line("q", place.first, index, maker.history_lines, maker.lines())
+        block = answer.place.block
+        sent = whole.sent[block.session, int(block.text)]
+        trace = whole.traces.get(whole.rounds_by_offset.get(place.start))
+        assert list(answer.to_json()) == list(build_explanation("q", whole, trace, answer.place, sent).to_json())
+    answer = explain_message("q", ("2", 100), index, maker.history_lines, maker.lines())
+    assert (answer.round, answer.message.outcome) == (101, "ok")
+
+
+def test_one_round_needs_a_small_part_of_the_events(maker, whole):
+    assert len(maker.index_votes().read_rounds(range(60, 61)).events) < len(whole.events) / 5
+
+
+def test_lines_in_another_form_are_decoded_too(maker, whole):
+    """Nodes that are not votesync's own may put blanks into their JSON."""
+    index = VoteLogIndex(json.dumps(event) for event in maker.merged())
+    assert index.read_rounds(range(60, 63)).rounds == [view for view in whole.rounds if 60 <= view.round < 63]
+    assert 60 in index.find_rounds_near(whole.traces[60].winner.ballot.offset)
+
+
+def test_a_damaged_round_number_is_not_counted_up_to():
+    maker = RunMaker(1)
+    maker.burst(3)
+    maker.logs[0][-1]["round"] = 10**17
+    assert len(maker.index_votes().split_rounds()) == 2
