@@ -1,6 +1,7 @@
 """Certificates from the authority, in real handshakes: who gets in, and what the other side learns of them."""
 
 import os
+import shutil
 import socket
 import ssl
 import stat
@@ -140,3 +141,22 @@ def test_a_directory_that_another_thread_renames_meanwhile_is_no_error(authority
 
     monkeypatch.setattr(os, "scandir", too_late)
     assert open_authority(tmp_path, "lab").ca == authority.ca
+
+
+def test_rule_114_nodes_of_an_earlier_version_get_a_read_token_that_clients_do_not_have(tmp_path):
+    authority = open_authority(tmp_path, "lab")
+    node = Path(authority.node(0).key).parent
+    write_token = authority.token.read_bytes()
+    (node / "read_token").unlink()
+    shutil.rmtree(authority.read_token.parent)
+
+    open_authority(tmp_path, "lab").node(0)
+    read_token = authority.read_token.read_bytes()
+    assert (node / "read_token").read_bytes() == read_token != write_token == authority.token.read_bytes()
+    assert (node / "read_token").stat().st_mode & 0o777 == 0o600
+    for directory in (authority.clients, authority.monitoring, Path(authority.client(0).key).parent):
+        assert all(read_token.strip() not in path.read_bytes() for path in directory.iterdir())
+
+    shutil.rmtree(authority.clients)
+    open_authority(tmp_path, "lab").node(0)
+    assert (node / "read_token").read_bytes() == authority.read_token.read_bytes() != read_token, "both are revoked together"

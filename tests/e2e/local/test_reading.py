@@ -1,0 +1,254 @@
+"""Reading a real cluster, with the library and with `votesync file`: on any node, with faults, and after it was replaced."""
+
+import contextlib
+import itertools
+import json
+import shutil
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import votesync
+from node_runtime.client.entries import Parser
+from tests.e2e.local.cluster import use_own_ports
+from tests.e2e.local.test_older_versions import NODES, ROOT, mixed  # noqa: F401 - mixed is a fixture
+from tests.released.versions import code_of
+from tests.waiting import LIMIT, LOOPS, run, until
+
+FAULTS = [
+    ("kill {node}", "start {node}"),
+    ("pause {node}", "unpause {node}"),
+    ("fault partition {node}/{others}", "fault heal"),
+]
+
+
+def start(cluster, *words):
+    cluster.cli("generate", "--nodes", str(cluster.nodes), "--clients", "0", *words)
+    use_own_ports(cluster.directory / "compose.yml")
+    cluster.cli("up", "--engine", "local")
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def cluster(share_cluster):
+    """Three nodes with TLS and copies of the file; each test leaves all of them running."""
+    return start(share_cluster("reading", 3), "--copies", "--tls")
+
+
+@pytest.fixture
+def access(cluster, tmp_path):
+    """Write an access file, with some fields changed or, for `...`, left out."""
+    facts = json.loads(cluster.cli("access").stdout)
+    numbers = itertools.count()
+
+    def write(*, node=None, encoding="utf-8", **changes):
+        if node is not None:
+            changes["nodes"] = {str(node): facts["nodes"][str(node)]}
+        path = tmp_path / f"{next(numbers)}.votesync"
+        path.write_text(json.dumps({name: value for name, value in (facts | changes).items() if value is not ...}), encoding)
+        return str(path)
+
+    return write
+
+
+def texts(entries):
+    return [entry.text for entry in entries]
+
+
+def test_rule_113_every_node_shows_what_was_just_acknowledged(access):
+    with votesync.open(access(), timeout=LIMIT) as log:
+        before = log.append("before")
+        for node in range(3):
+            entry = log.append(f"for node {node}")
+            (read,) = votesync.open(access(node=node), timeout=LIMIT).read(after=before)
+            assert read[:5] == entry[:5]
+            before = entry
+
+
+@pytest.mark.parametrize("loop", LOOPS)
+def test_asyncio_reads_and_follows(access, loop):
+    async def main():
+        async with votesync.open_async(access(), timeout=LIMIT) as log:
+            first = await log.append("first")
+            batch = [f"é {number}" for number in range(1000)]
+            last = (await log.append_all(batch))[-1]
+            assert [entry.text async for entry in log.read(after=first.offset)] == batch
+            async with contextlib.aclosing(log.read(after=last, follow=True)) as following:
+                for text in ("one", "two"):
+                    await log.append(text)
+                    assert (await anext(following)).text == text
+
+    run(main(), loop)
+
+
+def test_readers_go_on_when_their_node_dies_and_the_furthest_copy_is_read_when_all_are_stopped(cluster, access):
+    with votesync.open(cluster.directory, timeout=LIMIT) as log:
+        first = log.append("first")
+        remote = votesync.open(access(), timeout=LIMIT)
+        readers = [source.read(after=first, follow=True) for source in (log, remote) for _ in range(4)]
+        log.append("before")
+        assert {next(reader).text for reader in readers} == {"before"}
+        cluster.kill(0)  # open() has noted its copy, the first of equally long ones
+        log.append("after")
+        assert {next(reader).text for reader in readers} == {"after"}
+        assert texts(log.read(after=first)) == ["before", "after"]
+        cluster.kill(1, 2)
+        assert texts(log.read(after=first)) == ["before", "after"]
+        with pytest.raises(TimeoutError, match="No node served the read"):
+            list(votesync.open(access(), timeout=0.2).read())
+    cluster.cli("start", "all")
+
+
+def test_rule_114_an_access_file_without_the_read_token_only_writes_and_one_without_the_token_only_reads(cluster, access):
+    of_an_earlier_version = access(read_token=...)
+    with votesync.open(of_an_earlier_version, timeout=LIMIT) as writer:
+        writer.append("secret")
+        with pytest.raises(PermissionError, match="read token"):
+            list(writer.read())
+    assert "read token" in cluster.cli("file", "--access", of_an_earlier_version, code=1).stderr
+    with votesync.open(access(token=None), timeout=LIMIT) as reader:
+        assert texts(reader.read())[-1] == "secret"
+        with pytest.raises(votesync.NotWritten, match="token"):
+            reader.append("x")
+
+
+def test_file_prints_the_same_from_the_nodes_as_from_the_disk(cluster, access):
+    cluster.cli("send", "a", "b", "é")
+    remote = ("--access", access(encoding="utf-16"))  # as PowerShell redirects it
+    for words in ((), ("--json",), ("--messages", "--json")):
+        assert cluster.cli("file", *remote, *words).stdout == cluster.cli("file", *words).stdout != ""
+    offset = cluster.rows("file", "--messages")[-3]["offset"]
+    for where in ((), remote):
+        assert cluster.cli("file", *where, "--after", str(offset)).stdout == "b\né\n"
+        for wrong in (offset + 1, 10**30):
+            assert "replaced" in cluster.cli("file", *where, "--after", str(wrong), code=1).stderr
+    assert "votesync access > FILE" in cluster.cli("file", "--access", "compose.yml", code=2).stderr
+
+
+@pytest.mark.parametrize("is_remote", [False, pytest.param(True, marks=pytest.mark.long)], ids=["local", "remote"])
+def test_file_ends_on_a_quiet_log_when_its_pipe_is_closed(cluster, access, is_remote):
+    cluster.cli("send", "READY")
+    last = cluster.rows("file", "--messages")[-1]["offset"]
+    cluster.cli("send", "READY")
+    words = ("--access", access()) if is_remote else ()
+    with cluster.begin("file", "--follow", "--after", str(last), *words, stdout=subprocess.PIPE) as process:
+        assert process.stdout.readline() == "READY\n"
+        process.stdout.close()
+        assert process.wait(LIMIT) == 0
+        assert process.stderr.read() == ""
+
+
+@pytest.mark.parametrize("how", ["restore", pytest.param("fresh", marks=pytest.mark.long)])
+def test_readers_are_told_when_the_log_was_replaced(make_cluster, tmp_path, how):
+    cluster = start(make_cluster("replaced", 1))
+    cluster.cli("send", "kept")
+    cluster.cli("pause", "all")
+    shutil.copytree(cluster.directory, tmp_path / "backup", ignore=shutil.ignore_patterns("*.sock", "local"))
+    cluster.cli("unpause", "all")
+    cluster.cli("send", "old")
+    log = votesync.open(cluster.directory, timeout=LIMIT)
+    following = log.read(follow=True)
+    kept, old = next(following), next(following)
+    with cluster.begin("file", "--follow", "--messages", stdout=subprocess.PIPE) as process:
+        assert [process.stdout.readline() for _ in range(2)] == ["kept\n", "old\n"]
+        cluster.cli("down", "--no-keep")
+        if how == "restore":
+            shutil.rmtree(cluster.directory)
+            shutil.copytree(tmp_path / "backup", cluster.directory)
+        cluster.cli("up", "--engine", "local", *(["--fresh"] if how == "fresh" else []))
+        cluster.cli("send", "new", "newer")  # the first has the offset and the length of "old"
+        assert process.wait(LIMIT) == 1
+        assert process.stdout.read() == ""
+        assert "was replaced" in process.stderr.read()
+    for reader in (following, log.read(after=old)):
+        with pytest.raises(votesync.LogReplaced):
+            next(reader)
+    if how == "restore":
+        assert texts(log.read(after=kept)) == ["new", "newer"]
+
+
+class History:
+    """What writers and readers have learned, in real time."""
+
+    def __init__(self):
+        self.is_over = threading.Event()
+        self.acknowledged = []
+        self.reads = []  # the entries of each
+
+    def write(self, where):
+        with votesync.open(where, timeout=LIMIT) as log:
+            while not self.is_over.wait(0.01):
+                self.acknowledged.append(log.append(f"{log.session} {len(self.acknowledged)}").text)
+
+    def read(self, where):
+        """Each read must show every append and every read that had returned before it began."""
+        log = votesync.open(where, timeout=1)
+        while not self.is_over.wait(0.02):
+            acknowledged = set(self.acknowledged)
+            longest = max(map(len, self.reads), default=0)
+            with contextlib.suppress(TimeoutError):  # its node is down or cut off
+                entries = texts(log.read())
+                assert acknowledged <= set(entries)
+                assert len(entries) >= longest
+                self.reads.append(entries)
+
+    def wait_for_progress(self, workers):
+        writes, reads = len(self.acknowledged) + 30, len(self.reads) + 20
+        until(
+            lambda: (len(self.acknowledged) > writes and len(self.reads) > reads) or any(work.done() for work in workers),
+            "appends and reads go on",
+        )
+
+
+def follow_until(where, last_text):
+    entries = votesync.open(where).read(follow=True)
+    return list(itertools.takewhile(lambda entry: entry.text != last_text, entries))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
+def test_rule_113_reads_are_linearizable_while_nodes_fail(make_cluster, words):
+    """Readers have addresses only, so they cannot fall back on the file. Three of them are bound to one node each."""
+    cluster = start(make_cluster("faults", 3), *words)
+    addresses = list(json.loads(cluster.cli("access").stdout)["nodes"].values())
+    everywhere = ",".join(addresses)
+    history = History()
+    with ThreadPoolExecutor(8) as pool:
+        follower = pool.submit(follow_until, everywhere, "the end")
+        workers = [pool.submit(history.write, everywhere) for _ in range(2)]
+        workers += [pool.submit(history.read, where) for where in (*addresses, everywhere)]
+        try:
+            for distance, commands in itertools.product((0, 1), FAULTS):  # the leader, then a follower
+                node = (cluster.leader() + distance) % 3
+                others = ",".join(str(other) for other in range(3) if other != node)
+                for command in commands:
+                    cluster.cli(*command.format(node=node, others=others).split())
+                    history.wait_for_progress(workers)
+        finally:
+            history.is_over.set()
+            cluster.cli("up")
+            cluster.cli("send", "the end")
+        for work in workers:
+            work.result()
+        followed = follower.result()
+    in_file = list(Parser().feed(cluster.cli("file").stdout.encode()))
+    assert followed == in_file[: len(followed)]
+    assert in_file[len(followed)].text == "the end"
+    final = texts(in_file)
+    assert all(entries == final[: len(entries)] for entries in history.reads)
+
+
+@pytest.mark.long
+def test_older_nodes_are_named_as_the_cause_and_one_new_node_is_enough(mixed, tmp_path):  # noqa: F811 - the fixture
+    old = code_of("229abfe", tmp_path / "old")
+    for node in NODES:
+        mixed.start(node, old)
+    mixed.write()
+    log = votesync.open(",".join(f"127.0.0.1:{port}" for port in mixed.clients), timeout=LIMIT)
+    with pytest.raises(FileNotFoundError, match="too old"):
+        list(log.read())
+    mixed.start(0, ROOT)
+    mixed.write()
+    assert texts(log.read()) == mixed.sent
