@@ -26,7 +26,7 @@ from pathlib import Path
 
 from node_runtime.bounded_log import BoundedLog, next_data
 from node_runtime.disk.shared_file import MARK_DIR, REPLACED
-from node_runtime.disk.storage import OsStorage, create_durably, make_dir
+from node_runtime.disk.storage import OsStorage, create_durably, make_dir, opened, write_all
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net import control
 from node_runtime.net.operator_port import OperatorPort, Reply
@@ -147,6 +147,7 @@ class Supervisor:
             "admin": self._admin,
             "files": self._files,
             "read": self._read,
+            "write": self._write,
             "run": self._run,
             "reach": self._reach,
             "clear": self._clear,
@@ -215,6 +216,31 @@ class Supervisor:
             start = next_data(stream, start)
             piece = stream.read(PIECE)
         return {"ok": True, "start": start, "length": len(piece)}, piece.rstrip(b"\0")
+
+    def _write(self, request: dict[str, object], body: bytes) -> Reply:
+        """Store a part of a file for a service that has never run: `body`, then zeros up to `length` bytes.
+
+        The file gets its name when the `last` part is on the disk.
+        """
+        if self._child.state != "created":
+            raise RequestRefused(f"it is {self._child.state}")
+        path = self._inside(request)
+        if path == self._root:
+            raise ValueError("`file` must name a file")
+        start = int(str(request.get("start", 0)))
+        length = int(str(request.get("length", len(body))))
+        storage = OsStorage()
+        make_dir(storage, str(path.parent))
+        with opened(storage, f"{path}.tmp", create=True) as handle:
+            storage.truncate(handle, start)
+            if length:
+                storage.allocate(handle, start + length)
+            write_all(storage, handle, body, start)
+            storage.fdatasync(handle)
+        if request.get("last") is True:
+            storage.rename(f"{path}.tmp", str(path))
+            storage.fsync_dir(str(path.parent))
+        return {"ok": True}, b""
 
     def _inside(self, request: dict[str, object]) -> Path:
         path = (self._root / str(request.get("file"))).resolve()

@@ -31,6 +31,7 @@ COMMANDS_BY_TASK = {
         "ps": ("commands.ps", "List services"),
         "wait": ("commands.wait", "Wait until all clients have finished"),
         "replace": ("commands.replace", "Replace a node whose journal is lost"),
+        "recover": ("commands.recover", "Continue the file after a majority is gone for good"),
         "generate": ("commands.generate", "Write compose.yml without starting anything"),
     },
     "Write and read messages": {

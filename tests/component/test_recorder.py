@@ -15,9 +15,9 @@ from tests.component.local_projects import node, project, service
 from tests.component.memory_engine import MemoryEngine
 from votesync_cli.actions.draft import drafted
 from votesync_cli.actions.faults import record_fault
+from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import as_it_ran
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
-from votesync_cli.commands.down import stop_all
 from votesync_cli.common import Common
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.plan import Operation

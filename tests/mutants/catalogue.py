@@ -8,6 +8,7 @@ from tests.mutants import (
     mutants_log,
     mutants_members,
     mutants_net,
+    mutants_recovery,
     mutants_turns,
     mutants_votes,
 )
@@ -20,4 +21,5 @@ MUTANTS = (
     *mutants_net.MUTANTS,
     *mutants_members.MUTANTS,
     *mutants_checkpoints.MUTANTS,
+    *mutants_recovery.MUTANTS,
 )

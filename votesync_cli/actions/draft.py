@@ -29,6 +29,7 @@ from votesync_cli.project.project_files import (
     using,
     write_file,
 )
+from votesync_cli.project.recovery import noted_generation
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import ClusterSpec, flag_of, spec_from
 from votesync_cli.result import plural
@@ -75,7 +76,8 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
     spec = _spec(common, settings, asked, _user(common, None if anew else old))
-    text = render(replace(spec, first=None if fresh else _first(common, stored, spec)))
+    generation = max(spec.generation, noted_generation(compose_file(common).parent / ".votesync"))
+    text = render(replace(spec, first=None if fresh else _first(common, stored, spec), generation=generation))
     return Draft(text, _parsed(common, text), text != old, whose)
 
 

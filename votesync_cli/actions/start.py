@@ -19,6 +19,7 @@ from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import journals
+from votesync_cli.project.recovery import check_recovery
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service
 from votesync_cli.runs import recorder
@@ -104,6 +105,7 @@ def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Obser
         project, {service.service for service in before if service.state in {"running", "restarting", "paused"}}
     )
     if not fresh:
+        check_recovery(project)
         journals.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
         journals.check_majority(project, {one.service for one in before if (one.role, one.state) == ("node", "running")})
         return

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
+from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.engines.context import open_engine, read_or_bare
-from votesync_cli.engines.polling import each
-from votesync_cli.progress import say
 from votesync_cli.project import journals
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Said, plural
-from votesync_cli.runs import recorder
 
 
 def down(
@@ -32,23 +27,11 @@ def down(
       votesync down -v    also remove the journals
     """
     project = read_or_bare(common)
-    removed, run = [], None
     held = choice.alone(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with held, open_engine(common, project) as engine:
-        there = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
-        stop_all(engine, project, there)
-        if keep and any(service.role == "node" for service in there):
-            run = recorder.finish(engine, project)
-        for line in engine.discard(project) if volumes else ():
-            say(line)
-        for service in there:
-            say(f"Removing {service.service}")
-            engine.remove(project, service.service)
-            removed.append(service.service)
-        rest = [*engine.teardown(project), *(journals.remove_journals(project) if volumes else ())]
-        choice.note_engine(project, None)
-        if any(service.role == "node" for service in there):
-            recorder.drop(project, engine.name)
+        result = remove_cluster(engine, project, record=keep, volumes=volumes)
+    removed = result.services
+    run = result.run
     if volumes:
         journals.forget_members(project)
         journals.forget_marks(project)
@@ -58,22 +41,5 @@ def down(
         text += " The journals are gone, so start again with `votesync up --fresh`." if volumes else ""
     if run is not None:
         text += f"\nThe run was recorded: votesync runs show {run.name}"
-    facts = {"project": project.name, "removed": removed, "also": [str(item) for item in rest]}
+    facts = {"project": project.name, "removed": removed, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})
-
-
-def stop_all(engine: Engine, project: ComposeProject, there: Sequence[Observed], *, is_last_try: bool = False) -> None:
-    """Stop the clients, then all nodes at once; otherwise the remaining nodes would start an election.
-
-    Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError of the first that it could not stop.
-    """
-    grace = {service.name: service.stop_grace_period for service in project.services}
-    for role in ("client", "node"):
-        running = [observed for observed in there if observed.role == role and observed.state in {"running", "restarting"}]
-        names = [observed.service for observed in running if not observed.problem]  # the others cannot be reached, only removed
-        _, errors = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
-        if errors and is_last_try:
-            raise next(iter(errors.values()))
-        if errors:
-            stop_all(engine, project, engine.observe(project), is_last_try=True)
-            return

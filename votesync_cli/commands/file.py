@@ -133,7 +133,8 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     try:
         yield from read_chunks(locator, cursor, follow=follow, timeout=NETWORK_TIMEOUT_S)
     except TimeoutError as error:
-        raise TimedOut(str(error), "Check on the cluster's machine that a majority runs: votesync status") from None
+        hint = "Check on the cluster's machine that a majority runs: `votesync status`. If it is gone: `votesync recover`."
+        raise TimedOut(str(error), hint) from None
     except FileNotFoundError as error:  # a `ReadDenied` is one too
         raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
 

@@ -33,6 +33,8 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     healthy = sum(1 for node in nodes if node.get("healthy"))
     if any(node.status is not None and "role" not in node.status for node in nodes):
         notes.append("These nodes do not say more. To see their roles and progress, let them answer `status` (docs/NODES.md).")
+    if 2 * healthy <= len(nodes) and all(node.get("leader") is None for node in nodes):
+        notes.append("If a majority of the nodes is gone for good, see `votesync recover`.")
     notes += [warning] if warning else []
     return Answer((table, *notes), [_row(project, node) for node in nodes], 0 if 2 * healthy > len(nodes) else 1)
 

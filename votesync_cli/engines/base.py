@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Protocol
 
 from votesync_cli.errors import CommandFailed, TimedOut
@@ -136,6 +137,13 @@ class Engine(Protocol):
         for each service whose files could not be fetched.
         """
         return ()
+
+    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
+        """Copy the nodes' `state` and `promised` files from other machines to `target/<service>`, and return `target`.
+
+        Returns None if they are in the data directories on this machine.
+        """
+        return None
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
         """What the shared file has from byte `place` on, if it is on other machines; where that is nothing, wait for it."""

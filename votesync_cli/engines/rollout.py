@@ -98,17 +98,17 @@ class Rollout:
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
-                    "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), or run"
-                    " `votesync up --fresh`, which deletes nothing.",
+                    "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), continue with"
+                    " what is left (`votesync recover`), or start over (`votesync up --fresh`). Neither deletes anything.",
                 )
             if progress != str(waiting[0]):
                 progress = str(waiting[0])
                 say(f"Waiting for {progress} …")
         reason = f" ({waiting[0].why.rstrip('.')})" if waiting[0].lack == "answer" else ""
-        raise TimedOut(
-            f"The cluster is not ready: timed out waiting for {progress}{reason}.",
-            "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`.",
-        )
+        hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
+        if all(node.get("leader") is None for node in nodes):
+            hint += " If a majority of the nodes is gone for good, see `votesync recover`."
+        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
 
     def check_alive(self, role: str) -> None:
         """Check that no node of the compose file has ended, or that no client has failed.

@@ -10,12 +10,13 @@ import contextlib
 import os
 import shutil
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.project.project_files import HISTORY, MARKS, MEMBERS, make_directory, using, write_file
+from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import OUTPUT, ComposeProject, Service
 
 REPLACED = b"replaced\n"  # in the mark of a journal that another one may replace (docs/decisions/0005)
@@ -38,18 +39,22 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
     if output.is_file() and output.stat().st_size > 0 and not marks and len(fresh) == len(project.nodes):
         raise CheckFailed(
             f"{output} was not written by this cluster, or its journals were taken away.",
-            f"Bring .votesync back (`git stash pop`, a backup). Or run {down}`votesync up --fresh`, which moves the file to"
-            " output-<UTC time>.txt, or move it yourself.",
+            f"Bring .votesync back (`git stash pop`, a backup). Or continue the file with `votesync recover`. Or run"
+            f" {down}`votesync up --fresh`, which moves the file to output-<UTC time>.txt, or move it yourself.",
         )
     gone = [node for node in fresh if f"node_{node.id}" in marks]
     can_go_on = 2 * len(gone) < len(project.nodes) and project.links is None
     if gone and (wait or not can_go_on):
         replaced = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in gone)])
         anew = f"run {down}`votesync up --fresh`, which moves the file aside."
+        remedy = f"put a new node in its place: {replaced}. To start over, {anew}"
+        if project.links is not None:
+            remedy = anew
+        elif not can_go_on:
+            remedy = f"continue the file with what is left: `votesync recover`. To start over, {anew}"
         raise CheckFailed(
             f"The journal of {', '.join(node.name for node in gone)} is missing, but {output} was written with it.",
-            "Restore it under .votesync/data, or "
-            + (f"put a new node in its place: {replaced}. To start over, {anew}" if can_go_on else anew),
+            f"Restore it under .votesync/data, or {remedy}",
         )
     members = _members(project)
     if members is not None and members != len(project.nodes) and len(fresh) < len(project.nodes) and not project.has_changed:
@@ -72,7 +77,8 @@ def check_majority(project: ComposeProject, running: Collection[str]) -> None:
     if 2 * there <= members:
         raise CheckFailed(
             f"The cluster has {members} nodes, and only a majority of them can change that: {there} are not enough.",
-            f"Run `votesync up --nodes {members}`, then `votesync up --nodes {len(wanted)}`. Or start over: add --fresh.",
+            f"Run `votesync up --nodes {members}`, then `votesync up --nodes {len(wanted)}`. If the other nodes are gone for"
+            " good, see `votesync recover`. Or start over: add --fresh.",
         )
 
 
@@ -145,7 +151,8 @@ def remove_journals(project: ComposeProject) -> list[str]:
     Raises: EnvironmentFault.
     """
     inside = project.state_dir.resolve()
-    removed = [path for path in _data_dirs(project).values() if path.exists() and inside in path.resolve().parents]
+    directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
+    removed = [path for path in directories if path.exists() and inside in path.resolve().parents]
     for output in filter(Path.is_file, {project.output, *project.outputs.values()} if removed else ()):
         with using(output):
             platform.sync_path(output)  # nodes that were killed have not, and nothing could restore it any more
@@ -163,6 +170,7 @@ def _moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
     yield shared / HISTORY, shared / f"{HISTORY}-{stamp}"
     yield _marks(project), state / f"old-{stamp}" / "marks"
     yield state / "data" / MEMBERS, state / f"old-{stamp}" / MEMBERS
+    yield RecoveryDir(project).path, state / f"old-{stamp}" / "recovery"
     for name, directory in _data_dirs(project).items():
         yield directory, state / f"old-{stamp}" / name
 
@@ -201,6 +209,19 @@ def retire(project: ComposeProject, name: str, node: int) -> None:
             make_directory(old.parent)
             journal.rename(old)
     write_file(mark, REPLACED.decode())
+
+
+def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> None:
+    """Let the marks name the journals of a recovered cluster, so that no old member starts on this file again (rule 111).
+
+    `identities` are hexadecimal, by service. Raises: EnvironmentFault.
+    """
+    marks = {name: REPLACED.decode() for name in _marked(project)}
+    for node in project.nodes:
+        if node.name in identities:
+            marks[f"node_{node.id}"] = f"{identities[node.name]}\n"
+    for name, text in marks.items():
+        write_file(_marks(project) / name, text)
 
 
 def _is_fresh(node: Service) -> bool:

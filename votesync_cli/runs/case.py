@@ -21,6 +21,7 @@ from votesync_cli.engines.polling import POLL
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import HISTORY, from_here
+from votesync_cli.project.recovery import recovery_notes
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
@@ -188,7 +189,7 @@ class Case:
 
     def evidence(self, *, keep_logs: bool = False) -> Evidence:
         """Read what the file is checked against. `keep_logs`: they will be read again, and must not have changed by then."""
-        notes = [*self.problems, *self.notes]
+        notes = [*self.problems, *self.notes, *recovery_notes(self.history)]
         try:
             votes = self._vote_book(notes, keep_logs)
         except VotesyncError as error:

@@ -17,7 +17,7 @@ from typing import BinaryIO
 from node_runtime import platform
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project import project_files
+from votesync_cli.project import project_files, recovery
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
@@ -83,6 +83,7 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     budget.bytes -= reserved
     if history:
         _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
+        _copy_files(history, recovery.RECORD, stage, store.HISTORY, budget)
     services = engine.observe(project)
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:

@@ -25,6 +25,7 @@ from votesync_cli.engines.base import Engine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed
 from votesync_cli.project import project_files
+from votesync_cli.project.recovery import current_generation
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, copy_logs, gather, recorded_log
@@ -68,6 +69,7 @@ def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], beg
             started=begun.at,
             continues=before[-1].name if before and begun.size else "",
             begins_at=begun.size or 0,
+            generation=current_generation(project),
         )
     )
     if project.file.exists():

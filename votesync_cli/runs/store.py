@@ -23,6 +23,7 @@ from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.jsonlines import json_object
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import give, make_directory, write_file
+from votesync_cli.project.recovery import current_generation
 from votesync_cli.project.services import OUTPUT, ComposeProject
 
 RUNS = "runs"
@@ -87,6 +88,7 @@ class Run:
     dropped: bool = False
     cut_logs: tuple[str, ...] = ()
     copies: Mapping[int, int] = field(default_factory=dict)
+    generation: int = 0  # how often the cluster had been recovered
 
     @property
     def name(self) -> str:
@@ -213,6 +215,8 @@ def left_behind(project: ComposeProject) -> list[Run]:
     runs, output = project_runs(project), project.output
     if not runs or not has_all_votes(runs[-1]) or not output.is_file() or output.stat().st_size > (runs[-1].size or 0):
         return []
+    if runs[-1].generation != current_generation(project):
+        return []
     return [*before(runs[-1]), runs[-1]]
 
 
@@ -271,12 +275,15 @@ def find_run(text: str, runs: Path) -> Run:
 def before(run: Run) -> list[Run]:
     """The earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
 
-    If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing.
+    If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing. After a
+    recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
     """
     chain = [run]
     while is_name(chain[0].continues):
         earlier = read_run(run.path.parent / chain[0].continues)
         if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
+            break
+        if earlier.generation != run.generation:
             break
         chain.insert(0, earlier)
     return chain[:-1]

@@ -17,7 +17,7 @@ from typing import Any
 from votesync_cli.engines.base import ENDED, Engine, Finished, LogLine, Observed, Sieve, already_exists
 from votesync_cli.engines.local import logs
 from votesync_cli.engines.polling import each
-from votesync_cli.engines.swarm import labels, mirror, placement
+from votesync_cli.engines.swarm import labels, mirror, placement, recovery
 from votesync_cli.engines.swarm.create import CODE, SECRETS_DIR, MountedFile, Placement, service_request, zipped_code
 from votesync_cli.engines.swarm.deployed import Deployed
 from votesync_cli.engines.swarm.fitness import check_fitness
@@ -96,6 +96,10 @@ class SwarmEngine(Engine):
     def fetch(self, project: ComposeProject) -> Sequence[str]:
         errors = mirror.fetch_all(self.supervisors, project)
         return [f"The files of {name} are not up to date here: {error.message}" for name, error in errors.items()]
+
+    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
+        recovery.fetch_states(self.supervisors, project, target)
+        return target
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
         """From the first copy that goes on there: each is a prefix of the furthest."""

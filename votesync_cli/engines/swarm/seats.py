@@ -9,7 +9,7 @@ import contextlib
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from votesync_cli.engines.polling import ticks
-from votesync_cli.engines.swarm import labels
+from votesync_cli.engines.swarm import labels, recovery
 from votesync_cli.engines.swarm.link import SupervisorLink
 from votesync_cli.engines.swarm.manager import Manager
 from votesync_cli.engines.swarm.mirror import remote_files
@@ -44,7 +44,10 @@ class Seats:
     def begin(self, project: ComposeProject, name: str, link: SupervisorLink) -> None:
         """Let a node begin its journal: as a first member, or in a seat that was left as one that joins."""
         joins = name in self._manager.marks(project, labels.LEFT)
+        if not joins:
+            recovery.upload_recovered(project, name, link)
         self._manager.mark(project, name)  # first: from now on, an empty volume is a lost one
+        recovery.forget_upload(project, name)
         link.ask("start", timeout=10.0, joins=joins)
 
     def begin_soon(self, project: ComposeProject, name: str, run: str) -> None:

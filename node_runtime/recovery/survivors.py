@@ -1,0 +1,201 @@
+"""Reads what is left of a cluster's journals, and decides whether they can still elect a leader. Nothing here writes."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from node_runtime.core.log import ORIGIN
+from node_runtime.core.quorum import majority
+from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
+from node_runtime.disk.data_dir import JOURNAL_DIR, PROMISED_NAME
+from node_runtime.disk.frames import PROMISED_BYTES, Owner, decode_promised
+from node_runtime.disk.replay import BEGINNING, Scan, Tail
+from node_runtime.disk.storage import OsStorage, Storage, opened
+from node_runtime.disk.term_file import STATE_NAME, read_slot
+from node_runtime.errors import JournalError, NewerFormatError
+from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
+
+LOCAL_DISK: Storage = OsStorage()
+
+
+@dataclass(frozen=True, slots=True)
+class OldJournal:
+    """The data directory of an old member. `state_dir` has its `state` and `promised` files, and is usually the same."""
+
+    storage: Storage
+    owner: Owner
+    data_dir: str
+    state_dir: str
+
+    @property
+    def directory(self) -> str:
+        """The directory of the segments and checkpoints."""
+        return f"{self.data_dir}/{JOURNAL_DIR}"
+
+    def checkpoints(self) -> CheckpointFiles:
+        """Load its checkpoints.
+
+        Raises: JournalError if the journal is compacted and its base is damaged; OSError.
+        """
+        files = CheckpointFiles(self.storage, self.directory, self.owner.tag)
+        files.load(Scan(self.storage, self.directory, self.owner, None, _ignore_frame).can_resume)
+        if files.base is None and files.listed(BASE):
+            raise JournalError("its oldest checkpoint is damaged")
+        return files
+
+    def read(self, files: CheckpointFiles, on_decided: Callable[[Round], None]) -> list[Round]:
+        """Pass each round after the base that is known to be decided to `on_decided`, and return the later ones.
+
+        Reading ends at the first damage. Raises: JournalError, OSError.
+        """
+        undecided: deque[Round] = deque()
+
+        def on_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
+            while undecided and undecided[-1].index > after:
+                undecided.pop()
+            undecided.extend(rounds)
+            while undecided and undecided[0].index <= decided:
+                on_decided(undecided.popleft())
+
+        base = 0 if files.base is None else files.base.round.index
+        Scan(self.storage, self.directory, self.owner, None, on_frame).replay(base, files.resume(base) or BEGINNING)
+        return list(undecided)
+
+
+def old_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
+    """Describe a journal on this machine's disk."""
+    return OldJournal(LOCAL_DISK, Owner(tag, node), data_dir, state_dir)
+
+
+@dataclass(slots=True)
+class Survivor:
+    """What can be read of one journal. `problem` says why its node cannot vote, and is empty if it can."""
+
+    journal: OldJournal
+    is_readable: bool = False
+    last: Round = ORIGIN
+    last_decided: Round = ORIGIN  # the last decided round that has messages
+    members: tuple[Member, ...] = ()  # the newest list; empty if the log has none
+    identity: bytes = b""
+    is_first_member: bool = False
+    problem: str = ""
+
+    @property
+    def node(self) -> int:
+        """The id of its node."""
+        return self.journal.owner.node
+
+    def add_round(self, round_: Round) -> None:
+        """Note the next round of the log."""
+        self.last = round_
+        if round_.members:
+            self.members = round_.members
+
+    def add_decided(self, round_: Round) -> None:
+        """Note the next round of the log, which is decided."""
+        self.add_round(round_)
+        if round_.size:
+            self.last_decided = round_
+
+
+def examine(journal: OldJournal) -> Survivor:
+    """Read a journal from end to end, and check whether a node could vote with it.
+
+    Raises: NewerFormatError, because a newer version may well be able to use that journal.
+    """
+    survivor = Survivor(journal)
+    try:
+        if journal.storage.info_at(journal.directory) is None:
+            return replace(survivor, problem="its journal is gone")
+        survivor = _read_rounds(journal)
+        _check_vote(survivor)
+    except NewerFormatError:
+        raise
+    except (JournalError, OSError) as error:
+        survivor.problem = str(error).partition(". ")[0]
+    return survivor
+
+
+def _read_rounds(journal: OldJournal) -> Survivor:
+    survivor = Survivor(journal, is_readable=True)
+    files = journal.checkpoints()
+    if files.base is not None:
+        for round_ in (*files.base.checkpoint.changes, files.base.round):
+            survivor.add_decided(round_)
+    for round_ in journal.read(files, survivor.add_decided):
+        survivor.add_round(round_)
+    return survivor
+
+
+def _check_vote(survivor: Survivor) -> None:
+    """Judge the journal as its node would at a start.
+
+    Raises: JournalError if the node could not vote; OSError.
+    """
+    journal = survivor.journal
+    storage = journal.storage
+    if storage.info_at(f"{journal.state_dir}/{STATE_NAME}") is None:
+        raise JournalError("its state file is gone")
+    slot = read_slot(storage, journal.state_dir, journal.owner.tag, survivor.node)
+    if slot is None:
+        raise JournalError("its state file is damaged")
+    survivor.identity = slot.identity
+    survivor.is_first_member = slot.members is None or survivor.node in slot.members
+    scan = Scan(storage, journal.directory, journal.owner, _read_promised(journal), _ignore_frame)
+    files = CheckpointFiles(storage, journal.directory, journal.owner.tag)
+    end = scan.replay_from(files, None, is_compacted=slot.is_compacted)
+    if slot.state.recovering or end is None or scan.verdict(end) is Tail.ROT:
+        raise JournalError("its journal is damaged")
+    if scan.term > slot.state.term:
+        raise JournalError("its state file is older than its journal")
+
+
+def _read_promised(journal: OldJournal) -> int | None:
+    path = f"{journal.state_dir}/{PROMISED_NAME}"
+    if journal.storage.info_at(path) is None:
+        return None
+    with opened(journal.storage, path) as handle:
+        return decode_promised(journal.owner.seed, journal.storage.pread(handle, PROMISED_BYTES, 0), path)
+
+
+def _ignore_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
+    """Discard a frame, for scans that only look for damage."""
+
+
+def furthest(survivors: Iterable[Survivor]) -> Survivor | None:
+    """Return the journal that would win an election among these: the latest term, then the most rounds (rule 110)."""
+    readable = [survivor for survivor in survivors if survivor.is_readable]
+    return max(readable, key=lambda survivor: (survivor.last.term, survivor.last.index), default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class Quorum:
+    """The voters of the old cluster, and those of them that can still vote."""
+
+    voters: tuple[int, ...]
+    able: tuple[int, ...]
+
+    @property
+    def is_reached(self) -> bool:
+        """Whether the old cluster can still decide, so that it must not be recovered (rule 112)."""
+        return len(self.able) >= majority(len(self.voters))
+
+
+def count_voters(survivors: Sequence[Survivor], first_members: Collection[int]) -> Quorum:
+    """Count the survivors that are voters, with their present journals, in the list of the likeliest leader."""
+    intact = {survivor.node: survivor for survivor in survivors if not survivor.problem}
+    leader = furthest(intact.values()) or furthest(survivors)
+    members = tuple([Member(node, ANY_JOURNAL, True) for node in sorted(first_members)])
+    if leader is not None and leader.members:
+        members = leader.members
+    voters = [member for member in members if member.voter]
+    able = [member.seat for member in voters if member.seat in intact and _is_member(intact[member.seat], member)]
+    return Quorum(tuple([member.seat for member in voters]), tuple(able))
+
+
+def _is_member(survivor: Survivor, member: Member) -> bool:
+    if member.journal == ANY_JOURNAL:
+        return survivor.is_first_member
+    return member.journal == survivor.identity

@@ -1,0 +1,242 @@
+"""Recovers a cluster in two phases, so that an interruption at any point does no harm (rule 112).
+
+`prepare` writes the new journals and the new file beside the old ones, and ends by writing a plan. Until then the old cluster
+is untouched. `install` puts everything in place; each of its steps can be repeated, and `up` refuses until all are done.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+from node_runtime import platform
+from node_runtime.recovery.rebuild import NewNode, rebuild
+from node_runtime.recovery.salvage import Salvage
+from node_runtime.recovery.survivors import LOCAL_DISK
+from votesync_cli.actions.draft import drafted, save_draft
+from votesync_cli.actions.recover_histories import count_lost_acks, write_amended
+from votesync_cli.actions.recover_survey import Survey, data_dir_of, reading_survivors
+from votesync_cli.actions.remove import remove_cluster
+from votesync_cli.common import Common
+from votesync_cli.engines import choice
+from votesync_cli.engines.base import Engine
+from votesync_cli.errors import CheckFailed
+from votesync_cli.progress import say
+from votesync_cli.project import journals, recovery
+from votesync_cli.project.authority import authority_of
+from votesync_cli.project.project_files import HISTORY, from_here, give, make_directory, replacing, user_of, write_file
+from votesync_cli.project.recovery import RecoveryDir
+from votesync_cli.project.services import JOURNAL_DIR, ComposeProject, Service
+
+_CHUNK = 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """All that `install` needs. `identities` (of the new journals) and `old_keys` are hexadecimal, by service."""
+
+    engine: str
+    generation: int
+    stamp: str
+    size: int
+    lost_acks: int
+    identities: Mapping[str, str]
+    old_keys: Mapping[str, str]
+
+
+def read_plan(project: ComposeProject) -> Plan | None:
+    """Return the plan of a recovery that was interrupted, if there is one.
+
+    Raises: CheckFailed if it is damaged.
+    """
+    path = RecoveryDir(project).plan
+    if not path.exists():
+        return None
+    try:
+        return Plan(**json.loads(path.read_bytes()))
+    except (OSError, ValueError, TypeError) as error:
+        raise CheckFailed(f"Cannot read {path}: {error}.", "Remove it, and run `votesync recover` again.") from None
+
+
+# --- the first phase ---
+
+
+def prepare(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[Plan, Salvage]:
+    """Write the new cluster's files under temporary names. The old nodes have to be stopped.
+
+    Raises: VotesyncError.
+    """
+    staging = RecoveryDir(project)
+    is_remote = engine.name in choice.ELSEWHERE
+    generation = recovery.current_generation(project) + 1
+    old_keys = {node.name: authority_of(project).key(node.id) for node in project.nodes if project.is_secured}
+    with reading_survivors(project):
+        _clear_staging(project)
+        nodes = []
+        for node in project.nodes:
+            data_dir = staging.uploads / node.name if is_remote else _staged_dir(project, node)
+            config = replace(survey.configs[node.id], generation=generation, data_dir=str(data_dir))
+            address = f"{node.name}:{config.peer_address.port}"
+            nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
+        rebuilt = rebuild(survey.furthest, survey.files, nodes, LOCAL_DISK, str(staging.output))
+        for node in project.nodes:
+            if is_remote:  # this machine has copies of the journals, as after any `verify`
+                journal = staging.uploads / node.name / JOURNAL_DIR
+                shutil.copytree(journal, _staged_dir(project, node) / JOURNAL_DIR, copy_function=os.link)
+            _give_tree(_staged_dir(project, node), user_of(node))
+        lost_acks = _stage_histories(project, rebuilt.salvage)
+    identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
+    plan = Plan(engine.name, generation, journals.timestamp(), rebuilt.salvage.log.last.end, lost_acks, identities, old_keys)
+    write_file(staging.plan, json.dumps(asdict(plan), indent=1) + "\n")
+    return plan, rebuilt.salvage
+
+
+def _clear_staging(project: ComposeProject) -> None:
+    """Remove what an earlier attempt had prepared."""
+    staging = RecoveryDir(project)
+    for path in (staging.path, *(_staged_dir(project, node) for node in project.nodes)):
+        if path.exists():
+            shutil.rmtree(path)
+    make_directory(staging.histories)
+
+
+def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
+    """Write the histories that change, and return the number of acknowledged messages that are lost."""
+    last_seq = salvage.log.sessions.last
+    lost = count_lost_acks(project.shared_dir / HISTORY, last_seq)
+    for path in lost:
+        staged = RecoveryDir(project).histories / path.name
+        write_amended(path, staged, last_seq)
+        platform.sync_path(staged)
+    platform.sync_path(RecoveryDir(project).histories)
+    return sum(lost.values())
+
+
+def _staged_dir(project: ComposeProject, node: Service) -> Path:
+    return _near_data_dir(project, node, RecoveryDir(project).path, "recovered")
+
+
+def _near_data_dir(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
+    """Return a path to or from which a data directory can be renamed: below `usual`, unless it may be on another disk."""
+    data_dir = data_dir_of(node).resolve()
+    if data_dir.is_relative_to(project.state_dir.resolve()):
+        return usual / node.name
+    return data_dir.with_name(f"{data_dir.name}-{suffix}")
+
+
+def _give_tree(directory: Path, owner: tuple[int, int] | None) -> None:
+    for path in (directory, *directory.rglob("*")):
+        give(path, owner)
+
+
+# --- the second phase ---
+
+
+def install(common: Common, engine: Engine, project: ComposeProject, plan: Plan) -> ComposeProject:
+    """Remove the old cluster's services, move its files aside, and put the new ones in their place.
+
+    Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
+    """
+    staging = RecoveryDir(project)
+    remove_cluster(engine, project)
+    for line in engine.discard(project):  # with no service left, this only forgets the volumes on other hosts
+        say(line)
+    journals.check_free(project, ())
+    recovery.note_generation(project, plan.generation)
+    with reading_survivors(project):
+        journals.mark_recovered(project, {} if plan.engine in choice.ELSEWHERE else plan.identities)
+        _install_journals(project, plan)
+        for node_id, output in project.outputs.items():
+            _install_output(staging.output, output, plan.stamp, user_of(project.find(str(node_id))))
+        _install_histories(project, plan)
+    for node in project.nodes:
+        if plan.old_keys.get(node.name) and authority_of(project).key(node.id) == plan.old_keys[node.name]:
+            authority_of(project).renew(node.id)
+    record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
+    recovery.add_record(project.shared_dir / HISTORY, record)
+    draft = drafted(common, {}, force=False)
+    save_draft(draft)
+    with reading_survivors(project):
+        staging.plan.unlink()
+        platform.sync_path(staging.path)
+        if not staging.uploads.exists():
+            shutil.rmtree(staging.path)
+    return draft.project
+
+
+def old_dir(project: ComposeProject, plan: Plan) -> Path:
+    """Return the directory that keeps the journals and histories of the old cluster."""
+    return project.state_dir / f"old-{plan.stamp}-generation-{plan.generation - 1}"
+
+
+def _install_journals(project: ComposeProject, plan: Plan) -> None:
+    old = old_dir(project, plan)
+    make_directory(old)
+    wanted = {data_dir_of(node).resolve() for node in project.nodes}
+    for former in (project.state_dir / "data").glob("cluster_sync_*"):
+        if former.resolve() not in wanted:
+            _rename(former, old / former.name)
+    for node in project.nodes:
+        staged = _staged_dir(project, node)
+        data_dir = data_dir_of(node).resolve()
+        if not staged.exists():
+            continue  # installed before an interruption
+        if data_dir.exists():
+            _rename(data_dir, _near_data_dir(project, node, old, old.name))
+        make_directory(data_dir.parent)
+        _rename(staged, data_dir)
+
+
+def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int, int] | None) -> None:
+    """Make `output` equal to the recovered file. If it is its beginning, it is continued, so that its readers go on."""
+    if output.exists() and not _is_prefix(output, recovered):
+        kept = output.with_name(f"output-{stamp}.txt")
+        _rename(output, kept)
+        say(f"Moved {from_here(output)} to {kept.name}: it has bytes that are not in the recovered log.")
+    make_directory(output.parent, owner)
+    is_new = not output.exists()
+    with recovered.open("rb") as source, output.open("ab") as target:
+        source.seek(target.tell())
+        shutil.copyfileobj(source, target, _CHUNK)
+    if is_new:
+        give(output, owner)
+    platform.sync_path(output)
+    platform.sync_path(output.parent)
+
+
+def _is_prefix(path: Path, whole: Path) -> bool:
+    with path.open("rb") as beginning, whole.open("rb") as reference:
+        while chunk := beginning.read(_CHUNK):
+            if chunk != reference.read(len(chunk)):
+                return False
+    return True
+
+
+def _install_histories(project: ComposeProject, plan: Plan) -> None:
+    history = project.shared_dir / HISTORY
+    for staged in sorted(RecoveryDir(project).histories.glob("*.jsonl")):
+        original = old_dir(project, plan) / HISTORY / staged.name
+        if not original.exists():
+            _copy_durably(history / staged.name, original)
+        _copy_durably(staged, history / staged.name)
+        staged.unlink()
+    if plan.engine in choice.ELSEWHERE:  # the clients get new volumes, whose histories would be copied over these
+        for path in history.glob("client_*.jsonl"):
+            if path.suffixes == [".jsonl"]:
+                _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))
+
+
+def _copy_durably(source: Path, target: Path) -> None:
+    """Copy a file, so that `target` is complete or unchanged."""
+    with replacing(target) as draft:
+        shutil.copyfile(source, draft)
+
+
+def _rename(source: Path, target: Path) -> None:
+    source.rename(target)
+    platform.sync_path(target.parent)
+    platform.sync_path(source.parent)

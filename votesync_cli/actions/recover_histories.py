@@ -1,0 +1,60 @@
+"""Finds acknowledged messages that a recovery loses, and takes these acknowledgements back in the clients' histories.
+
+The history then says that the outcome is unknown. A client of the compose file sends such a message again when it starts.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from node_runtime.client.history import read_events
+
+LastSeq = Callable[[str], int]  # the number of a session's last message in the recovered log
+
+
+def count_lost_acks(history: Path, last_seq: LastSeq) -> dict[Path, int]:
+    """Return the histories in a directory that have acknowledgements for lost messages, each with their number.
+
+    Raises: OSError.
+    """
+    counts = {}
+    for path in sorted(history.glob("*.jsonl")):
+        with path.open("rb") as stream:
+            events = read_events(line for line in stream if b'"ok"' in line)
+            lost = {(event["session"], event["seq"]) for event in events if _is_lost_ack(event, last_seq)}
+        if lost:
+            counts[path] = len(lost)
+    return counts
+
+
+def write_amended(source: Path, target: Path, last_seq: LastSeq) -> None:
+    """Copy a history line by line, with `unknown` for each lost `ok`; batches that lost messages are no longer complete.
+
+    Raises: OSError.
+    """
+    affected = set()
+    with source.open("rb") as lines, target.open("wb") as out:
+        for line in lines:
+            event = next(read_events([line]), {})
+            if _is_lost_ack(event, last_seq):
+                affected.add(event["session"])
+                kept = {name: value for name, value in event.items() if name not in {"round", "offset"}}
+                out.write(_encode(kept | {"event": "unknown"}))
+            elif event.get("event") == "done" and str(event.get("session")) in affected:
+                out.write(_encode(event | {"complete": False}))
+            else:
+                out.write(line)
+
+
+def _is_lost_ack(event: dict[str, Any], last_seq: LastSeq) -> bool:
+    match event:
+        case {"event": "ok", "session": str(session), "seq": int(seq)}:
+            return seq > last_seq(session)
+    return False
+
+
+def _encode(event: dict[str, Any]) -> bytes:
+    return json.dumps(event, separators=(",", ":")).encode() + b"\n"

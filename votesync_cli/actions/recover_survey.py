@@ -1,0 +1,150 @@
+"""Finds out what is left of a cluster, and whether it may be recovered. Nothing here changes the cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from node_runtime.errors import ConfigError, NodeError
+from node_runtime.protocol.config import NodeConfig
+from node_runtime.recovery.old_file import OldFile
+from node_runtime.recovery.survivors import LOCAL_DISK, Quorum, Survivor, count_voters, examine, furthest, old_journal
+from votesync_cli.engines import choice
+from votesync_cli.engines.base import Engine, NodeStatus, Observed
+from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.progress import say
+from votesync_cli.project.project_files import unusable
+from votesync_cli.project.recovery import RecoveryDir, current_generation
+from votesync_cli.project.services import OUTPUT, ComposeProject, Service
+from votesync_cli.project.spec import node_service
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The journals and the copies of the file that are left. `configs` are those of the old nodes, by id."""
+
+    configs: Mapping[int, NodeConfig]
+    survivors: Sequence[Survivor]
+    files: Sequence[OldFile]
+    quorum: Quorum
+
+    @property
+    def furthest(self) -> Survivor | None:
+        """The journal that the new cluster continues; None if none can be read."""
+        return furthest(self.survivors)
+
+
+@contextlib.contextmanager
+def reading_survivors(project: ComposeProject) -> Iterator[None]:
+    """Turn the errors of journals and disks into those of the command line."""
+    try:
+        yield
+    except NodeError as error:
+        kind = EnvironmentFault if error.exit_code == EnvironmentFault.exit_code else CheckFailed
+        message = f"Cannot recover the cluster: {str(error).removesuffix('.')}."
+        raise kind(message, "Fix that, or restore a backup (docs/BACKUP.md), and run the command again.") from None
+    except OSError as error:
+        raise unusable(Path(error.filename or project.state_dir), error) from None
+
+
+def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
+    """Examine all journals and copies.
+
+    Raises: CheckFailed while the cluster can go on by itself (rule 112); VotesyncError.
+    """
+    observed = {service.service: service for service in engine.observe(project) if service.role == "node"}
+    _refuse_working_cluster(engine, project, observed)
+    configs = {node.id: _config_of(project, node) for node in project.nodes}
+    with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, reading_survivors(project):
+        states = engine.fetch_states(project, Path(directory))
+        for problem in engine.fetch(project):
+            say(problem)
+        survivors = []
+        for node, data_dir in _data_dirs(project).items():
+            name = node_service(node)
+            state_dir = data_dir if states is None else states / name
+            survivor = examine(old_journal(configs[project.nodes[0].id].cluster_tag, node, str(data_dir), str(state_dir)))
+            if survivor.problem and name in observed and observed[name].problem:
+                survivor.problem = observed[name].problem.removesuffix(".")
+            survivors.append(survivor)
+        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in old_outputs(project)]
+    survey = Survey(configs, survivors, files, count_voters(survivors, configs[project.nodes[0].id].peers))
+    _refuse_needless_recovery(survey)
+    return survey
+
+
+def old_outputs(project: ComposeProject) -> list[Path]:
+    """Return all copies of the file that exist, also those of former members."""
+    shared = project.shared_dir
+    paths = {shared / OUTPUT, *shared.glob(f"node_*/{OUTPUT}"), *project.outputs.values()}
+    return sorted(path for path in paths if path.is_file())
+
+
+def _data_dirs(project: ComposeProject) -> dict[int, Path]:
+    """Return the data directories by node id. A node that the compose file no longer has may still be a member."""
+    directories = {}
+    for path in (project.state_dir / "data").glob("cluster_sync_*"):
+        number = path.name.removeprefix("cluster_sync_")
+        if number.isdecimal():
+            directories[int(number) - 1] = path
+    for node in project.nodes:
+        directories[node.id] = data_dir_of(node)
+    return dict(sorted(directories.items()))
+
+
+def data_dir_of(node: Service) -> Path:
+    """Return a node's data directory on this machine.
+
+    Raises: UsageError if it has none.
+    """
+    if node.data_dir is None:
+        raise UsageError(f"{node.name} has no data directory on this machine.", "Mount one at DATA_DIR in the compose file.")
+    return node.data_dir
+
+
+def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
+    try:
+        config = NodeConfig.from_env(node.environment)
+    except ConfigError as error:
+        raise UsageError(f"{node.name}: {error}", f"Correct it in {project.file.name}.") from None
+    return replace(config, generation=current_generation(project))
+
+
+def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, Observed]) -> None:
+    """Refuse if the running nodes have a leader, or if journals on other hosts cannot be looked at."""
+    if not observed and engine.name in choice.ELSEWHERE:
+        if RecoveryDir(project).uploads.exists():
+            raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
+        raise CheckFailed(
+            "The journals on other hosts can only be examined through their services, and there are none.",
+            "Run `votesync up --no-wait`, then `votesync recover` again.",
+        )
+    for node in ask_nodes(engine, project, 5.0) if observed else ():
+        if node.is_healthy and _reaches_majority(node):
+            raise CheckFailed(
+                f"The cluster still has a majority: {node.name} is healthy.",
+                "To put a new node in the place of a lost one, run `votesync replace NODE`.",
+            )
+
+
+def _reaches_majority(node: NodeStatus) -> bool:
+    """Whether a node is connected to a majority. It goes on to call itself healthy for a moment after it has lost that."""
+    peers = node.get("peers", {}).values()
+    return 2 * (1 + sum(1 for peer in peers if peer.get("connected"))) > 1 + len(peers)
+
+
+def _refuse_needless_recovery(survey: Survey) -> None:
+    quorum = survey.quorum
+    if quorum.is_reached:
+        lost = [survivor.node for survivor in survey.survivors if survivor.node in quorum.voters and not survivor.identity]
+        hint = "Start the nodes with `votesync up`."
+        if lost:
+            hint = f"Start them with `votesync up --no-wait`, then run `votesync replace {lost[0]}`."
+        count = f"{len(quorum.able)} of its {len(quorum.voters)} nodes have intact journals"
+        raise CheckFailed(f"The cluster still has a majority: {count}.", hint)
+    if survey.furthest is None and not any(file.size for file in survey.files):
+        raise CheckFailed("There is nothing to recover: no journal and no file is left.", "Run `votesync up --fresh`.")

@@ -1,0 +1,64 @@
+"""Stops and removes the services of a project, and records its run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from votesync_cli.engines import choice
+from votesync_cli.engines.base import Engine, Observed
+from votesync_cli.engines.polling import each
+from votesync_cli.progress import say
+from votesync_cli.project import journals
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.runs import recorder, store
+
+
+@dataclass(frozen=True, slots=True)
+class Removed:
+    """The services that were removed, what else went with them, and the run that was recorded."""
+
+    services: Sequence[str]
+    others: Sequence[str]
+    run: store.Run | None
+
+
+def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False) -> Removed:
+    """Remove all services; with `volumes` also their journals. The caller holds the project's lock.
+
+    Raises: VotesyncError.
+    """
+    services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
+    has_nodes = any(service.role == "node" for service in services)
+    stop_all(engine, project, services)
+    run = recorder.finish(engine, project) if record and has_nodes else None
+    if volumes:
+        for line in engine.discard(project):
+            say(line)
+    for service in services:
+        say(f"Removing {service.service}")
+        engine.remove(project, service.service)
+    others = list(engine.teardown(project))
+    if volumes:
+        others += journals.remove_journals(project)
+    choice.note_engine(project, None)
+    if has_nodes:
+        recorder.drop(project, engine.name)
+    return Removed([service.service for service in services], others, run)
+
+
+def stop_all(engine: Engine, project: ComposeProject, there: Sequence[Observed], *, is_last_try: bool = False) -> None:
+    """Stop the clients, then all nodes at once; otherwise the remaining nodes would start an election.
+
+    Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError of the first that it could not stop.
+    """
+    grace = {service.name: service.stop_grace_period for service in project.services}
+    for role in ("client", "node"):
+        running = [observed for observed in there if observed.role == role and observed.state in {"running", "restarting"}]
+        names = [observed.service for observed in running if not observed.problem]  # the others cannot be reached, only removed
+        _, errors = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
+        if errors and is_last_try:
+            raise next(iter(errors.values()))
+        if errors:
+            stop_all(engine, project, engine.observe(project), is_last_try=True)
+            return

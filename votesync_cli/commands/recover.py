@@ -1,0 +1,178 @@
+"""`votesync recover`: continue the file with a new cluster after a majority of the nodes is gone for good."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from node_runtime import platform
+from node_runtime.recovery.salvage import Discard, Salvage
+from node_runtime.recovery.survivors import Survivor
+from votesync_cli.actions.recover import Plan, install, old_dir, prepare, read_plan
+from votesync_cli.actions.recover_histories import count_lost_acks
+from votesync_cli.actions.recover_survey import Survey, reading_survivors, survey_cluster
+from votesync_cli.actions.remove import stop_all
+from votesync_cli.actions.start import refuse_second_engine
+from votesync_cli.common import Common
+from votesync_cli.engines import choice
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import flags_of, open_engine, read_project
+from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.progress import say
+from votesync_cli.project import journals
+from votesync_cli.project.project_files import HISTORY, from_here
+from votesync_cli.project.recovery import generation_hint
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.result import Answer, Part, Table, plural
+
+YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster; without it, only show what would happen.")]
+
+
+def recover(common: Common, yes: YesOption = False) -> Answer:
+    """Continue the file with a new cluster when a majority of the nodes is gone for good.
+
+    Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
+    nodes, which `votesync up` starts. No journal or file is deleted. See docs/RECOVERY.md.
+
+    Examples:
+      votesync recover          only show what survived
+      votesync recover --yes    then run `votesync up`
+    """
+    project = read_project(common)
+    if project.links is not None:
+        raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
+    if not platform.IS_POSIX:
+        raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")
+    with choice.alone(project):
+        plan = read_plan(project)
+        if plan is not None:
+            return _resume(replace(common, engine=plan.engine), project, plan, yes=yes)
+        with open_engine(common, project) as engine:
+            refuse_second_engine(project, engine)
+            survey = survey_cluster(engine, project)
+            return _recover(common, engine, project) if yes else _preview(project, survey)
+
+
+def _preview(project: ComposeProject, survey: Survey) -> Answer:
+    salvage = Salvage(survey.files, Discard())
+    with reading_survivors(project):
+        salvage.run(survey.furthest, survey.configs[project.nodes[0].id].policy)
+        lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY, salvage.log.sessions.last).values())
+    ending = (
+        "Nothing was changed. If the other nodes can come back, wait for them: then nothing is lost."
+        f" Otherwise run `votesync recover --yes{flags_of(project)}`."
+    )
+    page: tuple[Part, ...] = (_table(survey), *_findings(survey, salvage, lost_acks), ending)
+    return Answer(page, [_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
+
+
+def _recover(common: Common, engine: Engine, project: ComposeProject) -> Answer:
+    observed = engine.observe(project)
+    stop_all(engine, project, observed)
+    journals.check_free(project, [service.service for service in observed if service.state == "paused"])
+    survey = survey_cluster(engine, project)  # again, now that nothing changes any more
+    say(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
+    plan, salvage = prepare(engine, project, survey)
+    project = install(common, engine, project, plan)
+    page: tuple[Part, ...] = (_table(survey), *_findings(survey, salvage, plan.lost_acks), _outcome(project, plan))
+    return Answer(page, [_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
+
+
+def _resume(common: Common, project: ComposeProject, plan: Plan, *, yes: bool) -> Answer:
+    if not yes:
+        raise CheckFailed("An earlier `votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
+    say("Finishing the recovery that was interrupted")
+    with open_engine(common, project) as engine:
+        project = install(common, engine, project, plan)
+    return Answer((_outcome(project, plan),), [_plan_facts(project, plan)])
+
+
+def _table(survey: Survey) -> Table:
+    rows = []
+    for survivor in survey.survivors:
+        position = ("-", "-", "-")
+        if survivor.is_readable:
+            position = (f"{survivor.last.term:,}", f"{survivor.last.index:,}", f"{survivor.last.end:,}")
+        remarks = [_condition(survey, survivor)]
+        if survivor is survey.furthest:
+            remarks.append("furthest")
+        rows.append((str(survivor.node), *position, "; ".join(remarks)))
+    return Table(("node", "term", "round", "bytes", "state"), tuple(rows), frozenset({"term", "round", "bytes"}))
+
+
+def _condition(survey: Survey, survivor: Survivor) -> str:
+    if survivor.node in survey.quorum.able:
+        return "intact"
+    return survivor.problem or "not a voting member"
+
+
+def _findings(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
+    """Yield a sentence for each thing that is kept or lost."""
+    size = salvage.log.last.end
+    yield f"{len(survey.quorum.able)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is no majority."
+    source = "the file alone" if survey.furthest is None else f"the journal of node {survey.furthest.node}"
+    yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
+    if salvage.from_file and survey.furthest is not None:
+        yield f"That includes {plural(salvage.from_file, 'later message')} that only the file has."
+    if salvage.undecided:
+        yield f"That includes {plural(salvage.undecided, 'message')} that the lost nodes may or may not have decided."
+    if salvage.overruled:
+        yield f"Left out: {plural(salvage.overruled, 'message')} in whose place the lost nodes decided others."
+    for file in survey.files:
+        if file.size > size:
+            yield f"Left out: the last {plural(file.size - size, 'byte')} of {from_here(Path(file.path))}, which do not fit."
+    for damaged in salvage.damaged:
+        yield f"Damaged in every copy, and kept as they are: bytes {damaged.start:,} to {damaged.stop:,}."
+    if lost_acks:
+        yield f"Lost: {plural(lost_acks, 'acknowledged message')}, according to the clients' histories."
+    yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
+
+
+def _outcome(project: ComposeProject, plan: Plan) -> str:
+    lines = [
+        f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
+        f" The old journals are in {from_here(old_dir(project, plan))}.",
+        generation_hint(project),
+        f"Start the cluster with `votesync up{flags_of(project)}`.",
+    ]
+    return "\n".join(filter(None, lines))
+
+
+def _facts(project: ComposeProject, survey: Survey, salvage: Salvage, lost_acks: int) -> dict[str, Any]:
+    return {
+        "verb": "recover",
+        "project": project.name,
+        "nodes": [_survivor_facts(survey, survivor) for survivor in survey.survivors],
+        "furthest": None if survey.furthest is None else survey.furthest.node,
+        "size": salvage.log.last.end,
+        "sessions": len(salvage.log.sessions),
+        "from_file": salvage.from_file,
+        "undecided": salvage.undecided,
+        "overruled": salvage.overruled,
+        "damaged": [[damaged.start, damaged.stop] for damaged in salvage.damaged],
+        "lost_acks": lost_acks,
+    }
+
+
+def _survivor_facts(survey: Survey, survivor: Survivor) -> dict[str, Any]:
+    facts: dict[str, Any] = {"node": survivor.node, "can_vote": survivor.node in survey.quorum.able}
+    facts |= {"problem": survivor.problem, "term": None, "round": None, "size": None}
+    if survivor.is_readable:
+        facts |= {"term": survivor.last.term, "round": survivor.last.index, "size": survivor.last.end}
+    return facts
+
+
+def _plan_facts(project: ComposeProject, plan: Plan) -> dict[str, Any]:
+    return {
+        "verb": "recover",
+        "project": project.name,
+        "size": plan.size,
+        "lost_acks": plan.lost_acks,
+        "recovered": True,
+        "generation": plan.generation,
+        "old": str(old_dir(project, plan)),
+    }

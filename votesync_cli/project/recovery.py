@@ -1,0 +1,102 @@
+"""The files that `votesync recover` keeps in a project: the generation, a recovery in progress, and the record of past ones."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.errors import CheckFailed
+from votesync_cli.project.project_files import write_file
+from votesync_cli.project.services import OUTPUT, ComposeProject, Service
+from votesync_cli.result import plural
+
+RECORD = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
+_GENERATION = "generation"
+
+
+class RecoveryDir:
+    """`.votesync/recovery`, where the new cluster is prepared before anything of the old one is touched."""
+
+    def __init__(self, project: ComposeProject) -> None:
+        self.path = project.state_dir / "recovery"
+        self.plan = self.path / "plan.json"  # exists from the moment that all is prepared until all is in place
+        self.output = self.path / OUTPUT
+        self.histories = self.path / "history"
+        self.uploads = self.path / "upload"  # the data directories that `up` still has to send to other hosts
+
+
+def generation_of(node: Service) -> int:
+    """Return the generation that a node is configured with."""
+    text = node.environment.get("GENERATION", "")
+    return int(text) if text.isdecimal() else 0
+
+
+def noted_generation(state_dir: Path) -> int:
+    """Return the generation that the last recovery in this project created, or 0."""
+    with contextlib.suppress(OSError, ValueError):
+        return int((state_dir / _GENERATION).read_text(encoding="ascii"))
+    return 0
+
+
+def current_generation(project: ComposeProject) -> int:
+    """Return the generation of the project's journals. The compose file may be older than the note, or the note lost."""
+    return max([noted_generation(project.state_dir), *map(generation_of, project.nodes)])
+
+
+def note_generation(project: ComposeProject, generation: int) -> None:
+    """Record the generation of the journals.
+
+    Raises: EnvironmentFault.
+    """
+    write_file(project.state_dir / _GENERATION, f"{generation}\n")
+
+
+def generation_hint(project: ComposeProject) -> str:
+    """Say what to add to a compose file that votesync does not rewrite; empty if it names the right generation."""
+    generation = current_generation(project)
+    if all(generation_of(node) == generation for node in project.nodes if not node.is_foreign):
+        return ""
+    return f'Set GENERATION: "{generation}" in the environment of every node in {project.file.name}.'
+
+
+def check_recovery(project: ComposeProject) -> None:
+    """Check that no recovery is half done, and that the compose file describes the recovered cluster.
+
+    Raises: CheckFailed.
+    """
+    if RecoveryDir(project).plan.exists():
+        raise CheckFailed("`votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
+    if hint := generation_hint(project):
+        raise CheckFailed(f"The cluster was recovered, but {project.file.name} still describes the old one.", hint)
+
+
+def read_records(history: Path) -> list[dict[str, Any]]:
+    """Return the recoveries that are recorded in a directory of histories, oldest first."""
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        return [dict(record) for record in json.loads((history / RECORD).read_bytes())]
+    return []
+
+
+def add_record(history: Path, record: Mapping[str, Any]) -> None:
+    """Record a recovery, once.
+
+    Raises: EnvironmentFault.
+    """
+    earlier = [other for other in read_records(history) if other.get("generation") != record["generation"]]
+    write_file(history / RECORD, json.dumps([*earlier, record], indent=1) + "\n")
+
+
+def recovery_notes(history: Path) -> list[str]:
+    """Return what a verdict has to say about each recovery: the promises do not hold across it."""
+    notes = []
+    for record in read_records(history):
+        match record:
+            case {"size": int(size), "lost_acks": int(lost)}:
+                loss = "No history had an acknowledged message that was lost."
+                if lost:
+                    loss = f"That lost {plural(lost, 'acknowledged message')}, which no-loss does not count."
+                notes.append(f"The cluster lost its majority and was recovered at byte {size:,}. {loss}")
+    return notes
