@@ -1,10 +1,15 @@
-"""The addresses that `votesync access` gives to clients on other machines."""
+"""The addresses that `votesync access` gives to clients on other machines, and which clusters let everybody read."""
 
 import contextlib
 
+import pytest
+
 from tests.component.local_projects import node, project
+from tests.e2e.workspace import Workspace
 from votesync_cli.commands.access import _guard_output, client_addresses
+from votesync_cli.common import Common
 from votesync_cli.engines.base import Observed
+from votesync_cli.engines.context import read_project
 from votesync_cli.project.services import Port
 
 
@@ -31,3 +36,23 @@ def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):
         with (tmp_path / name).open("a") as out, contextlib.redirect_stdout(out):
             _guard_output()
         assert (tmp_path / name).stat().st_mode & 0o777 == mode
+
+
+@pytest.mark.parametrize(
+    ("words", "override", "open_reads"),
+    [
+        ((), "", "1"),
+        (("--tls",), "", None),
+        (("--listen", "0.0.0.0", "--insecure"), "", None),
+        ((), 'ports: ["5000:5000"]', None),
+        (("--listen", "0.0.0.0", "--insecure"), 'environment: {OPEN_READS: "1"}', "1"),
+    ],
+)
+def test_rule_114_reads_without_a_token_are_for_this_machine_unless_the_operator_says_so(tmp_path, words, override, open_reads):
+    workspace = Workspace(tmp_path / "lab")
+    if override:
+        (workspace.directory / "compose.override.yml").write_text(f"services:\n  cluster_sync_1:\n    {override}\n")
+    workspace.cli("generate", "--engine", "local", "--nodes", "1", *words)
+    with contextlib.chdir(workspace.directory):
+        nodes = read_project(Common()).nodes
+    assert nodes[0].environment.get("OPEN_READS") == open_reads

@@ -77,8 +77,13 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
         )
     spec = _spec(common, settings, asked, _user(common, None if anew else old))
     generation = max(spec.generation, noted_generation(compose_file(common).parent / ".votesync"))
-    text = render(replace(spec, first=None if fresh else _first(common, stored, spec), generation=generation))
-    return Draft(text, _parsed(common, text), text != old, whose)
+    spec = replace(spec, first=None if fresh else _first(common, stored, spec), generation=generation)
+    text = render(spec)
+    project = _parsed(common, text)
+    if project.exposed is not None and not project.is_secured:  # an override file may publish the ports, too
+        text = render(spec, is_exposed=True)
+        project = load(compose_sources(common), common.project, text)
+    return Draft(text, project, text != old, whose)
 
 
 def _note_other_version(project: ComposeProject) -> None:

@@ -75,11 +75,13 @@ def _renderer() -> Callable[..., str]:
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
-def render(spec: ClusterSpec) -> str:
-    """The text of the compose file for this cluster."""
+def render(spec: ClusterSpec, *, is_exposed: bool = False) -> str:
+    """The text of the compose file for this cluster. If other machines can reach it, it does not let everybody read."""
     foreign = spec.is_foreign
     environments = [(spec.foreign_environment if foreign else spec.node_environment)(node) for node in range(spec.nodes)]
     own = ["ID", "PORT", "CLUSTER_PORT", *(["PEERS"] if foreign else []), *(["SHARED_DIR"] if spec.copies else [])]
+    if is_exposed:
+        environments[0].pop("OPEN_READS", None)
     clients = range(spec.client_count)
     body = _renderer()(
         spec=spec,
