@@ -31,6 +31,11 @@ class Call:
         if self.on_done is not None:
             self.on_done(self)
 
+    def postdate(self, time: int) -> None:
+        """Give the messages this time if theirs is earlier: a node needs an extra round wherever a session's times go back."""
+        for message in self.messages:
+            message.time = max(message.time, time)
+
     def first_unacknowledged(self) -> Message | None:
         """Return the first message that is not known to be in the file."""
         return next((message for message in self.messages if message.node is None), None)
@@ -43,7 +48,6 @@ class Append(Call):
 
     def __init__(self, texts: Sequence[str], stamp: int, deadline: float) -> None:
         self.deadline = deadline
-        self.stamp = stamp
         messages: list[Message] = []
         self.messages = messages
         for text in texts:

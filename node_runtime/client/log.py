@@ -457,7 +457,7 @@ def _entries_of(call: Append) -> list[Entry]:
     Raises: NotWritten or Unknown for the first message that is not acknowledged; NoClusterError, AccessError.
     """
     entries = []
-    sent_at = moment(call.stamp)
+    sent_at = moment(call.messages[0].time if call.messages else 0)  # the messages of a call have one time
     for message in call.messages:
         if message.node is None:
             break

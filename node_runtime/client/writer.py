@@ -183,6 +183,8 @@ class Writer:
         if call.is_abandoned:
             call.finish(Closed("the call was cancelled"))
         else:
+            if self.session.pending:
+                call.postdate(self.session.pending[-1].time)  # threads may reach the inbox in another order than the clock
             self._running.append(call)
             self.session.add(call.messages)
         return True
@@ -288,9 +290,9 @@ class Writer:
     # --- the cluster ---
 
     def _use_cluster(self) -> None:
-        """Give the session the cluster's current nodes. Its name chooses its own node, so that sessions spread over them."""
+        """Give the session the cluster's current nodes, its own first."""
         access = self._locator.place().access
-        own = int.from_bytes(self.session.name.encode(), "big") % len(access.nodes)
+        own = own_node(self.session.name, len(access.nodes))
         self.session.set_cluster([*access.nodes[own:], *access.nodes[:own]], access.cluster, access.credentials.token)
         self.credentials = access.credentials
 
@@ -321,6 +323,11 @@ class Writer:
                     call.finish(error)
         elif self.session.name:
             self._use_cluster()
+
+
+def own_node(session: str, count: int) -> int:
+    """Return the position of a session's own node among `count` nodes. Sessions spread over them by name."""
+    return int.from_bytes(session.encode(), "big") % count
 
 
 def describe_event(session: str, event: Linked | Left) -> str:

@@ -1,0 +1,274 @@
+"""`import votesync` beside NATS JetStream with nats-py, and beside a plain socket client: three servers each, 64 bytes.
+
+All clusters run at once, and the clients take turns, so that a slow phase of the machine affects all alike. A client's speed
+depends on whether its server leads, so each repetition moves the clients on to the next server.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import multiprocessing
+import os
+import shutil
+import socket
+import statistics
+import subprocess
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass
+from importlib import metadata
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import votesync
+from benchmarks.procs import BenchmarkError, answers, free_ports, processes
+from benchmarks.store import Result, say
+from node_runtime.client.places import locate
+from node_runtime.client.writer import own_node
+from votesync_cli import Cluster
+
+SERVERS = 3
+TEXT = "x" * 64
+BATCH = 1000
+STREAM = "log"
+START_S = 0.4  # for the clients to connect and warm up, before the time counts
+
+
+@dataclass(frozen=True)
+class Order:
+    """What one client process does: it uses server number `server` from `begin` to `end` on the monotonic clock."""
+
+    directory: Path
+    nats_ports: list[int]
+    server: int
+    stored: int  # messages that a reader may expect
+    begin: float
+    end: float
+
+
+class Meter:
+    """Counts the messages and the processor time of a client, from the first call after `begin` to the first after `end`."""
+
+    def __init__(self, order: Order) -> None:
+        self.count = 0
+        self.seconds = 0.0
+        self.cpu = 0.0
+        self._order = order
+        self._started: float | None = None
+
+    def add(self, count: int) -> bool:
+        """Count finished messages; return whether the client should go on."""
+        now = time.monotonic()
+        if self._started is None:
+            if now >= self._order.begin:
+                self._started = now
+                self.cpu = -time.process_time()
+            return True
+        self.count += count
+        if now < self._order.end:
+            return True
+        self.seconds = now - self._started
+        self.cpu += time.process_time()
+        return False
+
+
+# --- votesync ---
+
+
+def _open_log(order: Order) -> votesync.Log:
+    """Open the log with a session whose own node is that of the order."""
+    while True:
+        name = f"bench-{os.urandom(4).hex()}"
+        if own_node(name, SERVERS) == order.server:
+            return votesync.open(order.directory, session=name)
+
+
+def append_each(order: Order, meter: Meter) -> None:
+    with _open_log(order) as log:
+        while meter.add(1):
+            log.append(TEXT)
+
+
+def append_batches(order: Order, meter: Meter) -> None:
+    with _open_log(order) as log:
+        while meter.add(BATCH):
+            log.append_all([TEXT] * BATCH)
+
+
+def read_log(order: Order, meter: Meter) -> None:
+    """Read the first messages again and again. A log that is opened by address is read over the network."""
+    log = votesync.open(str(locate(order.directory).access.nodes[order.server][1]))
+    while True:
+        with contextlib.closing(log.read()) as entries:
+            for _ in range(order.stored // BATCH):
+                if not meter.add(len([entry.text for entry in islice(entries, BATCH)])):
+                    return
+
+
+def send_each(order: Order, meter: Meter) -> None:
+    """The plain client: no failover, no timeout, no history."""
+    address = locate(order.directory).access.nodes[order.server][1]
+    request = {"op": "append", "session": f"plain-{os.urandom(4).hex()}", "seq": 0, "time": 0, "message": TEXT}
+    with socket.create_connection((address.host, address.port)) as link, link.makefile("rb") as replies:
+        while meter.add(1):
+            request["seq"] += 1
+            request["time"] = time.time_ns() // 1000
+            link.sendall(json.dumps(request).encode() + b"\n")
+            reply = json.loads(replies.readline())
+            if not reply["ok"]:
+                raise BenchmarkError(f"the node says {reply}")
+
+
+# --- JetStream ---
+
+
+@contextlib.asynccontextmanager
+async def _connect(port: int) -> Any:
+    import nats  # only this benchmark needs it
+
+    connection = await nats.connect(f"nats://127.0.0.1:{port}")
+    try:
+        yield connection.jetstream(timeout=10)
+    finally:
+        await connection.close()
+
+
+async def publish_each(order: Order, meter: Meter) -> None:
+    payload = TEXT.encode()
+    async with _connect(order.nats_ports[order.server]) as stream:
+        while meter.add(1):
+            await stream.publish(STREAM, payload)
+
+
+async def publish_batches(order: Order, meter: Meter) -> None:
+    payload = TEXT.encode()
+    async with _connect(order.nats_ports[order.server]) as stream:
+        while meter.add(BATCH):
+            await asyncio.gather(*[await stream.publish_async(STREAM, payload) for _ in range(BATCH)])
+
+
+async def read_stream(order: Order, meter: Meter) -> None:
+    """Read the first messages again and again with an ordered consumer, which sends no acknowledgements."""
+    async with _connect(order.nats_ports[order.server]) as stream:
+        while True:
+            subscription = await stream.subscribe(STREAM, ordered_consumer=True)
+            messages = subscription.messages
+            for _ in range(order.stored // BATCH):
+                if not meter.add(len([(await anext(messages)).data.decode() for _ in range(BATCH)])):
+                    return
+            await subscription.unsubscribe()
+
+
+async def _create_stream(port: int) -> bool:
+    from nats.errors import Error
+
+    with contextlib.suppress(Error, TimeoutError):  # the servers have not elected a leader yet
+        async with _connect(port) as stream, asyncio.timeout(2):
+            await stream.add_stream(name=STREAM, subjects=[STREAM], num_replicas=SERVERS, storage="file")
+            await stream.publish(STREAM, TEXT.encode())
+            return True
+    return False
+
+
+@contextlib.contextmanager
+def _nats_cluster(directory: Path) -> Iterator[list[int]]:
+    """Run the servers with their default settings, and one replicated stream; yield the ports for clients."""
+    ports = free_ports(2 * SERVERS)
+    routes = [f"nats://127.0.0.1:{port}" for port in ports[SERVERS:]]
+    with processes(directory) as servers:
+        for number, port in enumerate(ports[:SERVERS]):
+            name = f"nats{number}"
+            own = ["--name", name, "--addr", "127.0.0.1", "--port", str(port), "--jetstream", "--store_dir", name]
+            cluster = ["--cluster_name", "bench", "--cluster", routes[number], "--routes", ",".join(routes)]
+            servers.start(name, ["nats-server", *own, *cluster])
+        servers.wait_until(lambda: all(map(answers, ports)), 30.0, "listening NATS servers")
+        servers.wait_until(lambda: asyncio.run(_create_stream(ports[0])), 30.0, "a replicated stream")
+        yield ports[:SERVERS]
+
+
+# --- measuring ---
+
+Client = Callable[[Order, Meter], Any]
+
+
+@dataclass(frozen=True)
+class Load:
+    """A row of the table. `target` is the least ratio of votesync's rate to JetStream's."""
+
+    title: str
+    processes: int
+    target: float
+    clients: dict[str, Client]
+
+
+_ONE_BY_ONE = {"votesync": append_each, "plain": send_each, "jetstream": publish_each}
+LOADS = (
+    Load("one process, one message at a time", 1, 0.5, _ONE_BY_ONE),
+    Load("ten such processes", 10, 0.7, _ONE_BY_ONE),
+    Load(f"batches of {BATCH:,}", 1, 2.4, {"votesync": append_batches, "jetstream": publish_batches}),
+    Load("reading over the network", 1, 3.0, {"votesync": read_log, "jetstream": read_stream}),
+)
+
+
+def _run_client(client: Client, order: Order) -> Meter:
+    meter = Meter(order)
+    coroutine = client(order, meter)
+    if coroutine is not None:
+        asyncio.run(coroutine)
+    return meter
+
+
+def _measure(client: Client, orders: list[Order]) -> list[Meter]:
+    with ProcessPoolExecutor(len(orders), mp_context=multiprocessing.get_context("fork")) as pool:
+        return list(pool.map(_run_client, [client] * len(orders), orders))
+
+
+def _versions() -> str:
+    """Return the versions of the server and its client.
+
+    Raises: BenchmarkError if one is not installed.
+    """
+    if shutil.which("nats-server") is None:
+        raise BenchmarkError("nats-server is not installed: sudo apt install nats-server")
+    try:
+        client = metadata.version("nats-py")
+    except metadata.PackageNotFoundError:
+        raise BenchmarkError("nats-py is not installed: pip install '.[bench]'") from None
+    server = subprocess.run(["nats-server", "--version"], capture_output=True, text=True, check=True).stdout.split()[-1]
+    return f"nats-server {server}, nats-py {client}"
+
+
+def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
+    """Measure every load with each of its clients."""
+    versions = _versions()
+    import nats  # noqa: F401 - before the forks, so that no client imports it while the time counts
+
+    rows = [
+        {"title": load.title, "target": load.target, "rates": defaultdict(list), "cpu_us": defaultdict(list)} for load in LOADS
+    ]
+    with contextlib.ExitStack() as stack:
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="jetstream-", dir=directory)))
+        ports = stack.enter_context(_nats_cluster(home / "nats"))
+        cluster = stack.enter_context(Cluster(SERVERS, directory=home / "cluster"))
+        stored: dict[str, int] = defaultdict(int)
+        for load, row in zip(LOADS, rows, strict=True):
+            for repetition in range(repetitions):
+                for name, client in load.clients.items():
+                    begin = time.monotonic() + START_S
+                    servers = [(repetition + number) % SERVERS for number in range(load.processes)]
+                    readable = max(BATCH, stored[name])
+                    orders = [Order(cluster.directory, ports, server, readable, begin, begin + seconds) for server in servers]
+                    meters = _measure(client, orders)
+                    count = sum(meter.count for meter in meters)
+                    if load is not LOADS[-1]:
+                        stored[name] += count
+                    row["rates"][name].append(round(sum(meter.count / meter.seconds for meter in meters), 1))
+                    row["cpu_us"][name].append(round(1e6 * sum(meter.cpu for meter in meters) / count, 2))
+            say(f"{load.title}: { {name: round(statistics.median(rates)) for name, rates in row['rates'].items()} }")
+    return {"versions": versions, "seconds": seconds, "facts": rows}

@@ -1,0 +1,161 @@
+"""The client's session state machine, driven by hand and by a seeded model of failing nodes."""
+
+import json
+import random
+
+import pytest
+
+from node_runtime.client.failover import HOME_S
+from node_runtime.client.session import Linked, Message, Session
+from node_runtime.protocol.config import Address
+
+NODES = [(node, Address("host", 5000 + node)) for node in range(3)]
+
+
+def new_session(last_seq=0, **options):
+    session = Session("s", last_seq, **{"window": 8, **options})
+    session.set_cluster(NODES, None, None)
+    return session
+
+
+def connect(session, now=0.0, last_seq=0):
+    session.advance(now)
+    link = session.failover.link
+    session.connected(link, now)
+    session.receive(link, {"ok": True, "session": "s", "last_seq": last_seq}, now)
+    return link
+
+
+def add(session, texts):
+    messages = [Message(text, 1) for text in texts]
+    session.add(messages)
+    return messages
+
+
+def sent(session, now=0.0):
+    """The numbers and texts that the session sends now."""
+    pairs = []
+    for request in map(json.loads, session.outgoing(now).splitlines()):
+        texts = [text for _, text in request["messages"]] if "messages" in request else [request["message"]]
+        pairs += enumerate(texts, request["seq"])
+    return pairs
+
+
+def ack(seq):
+    return {"ok": True, "session": "s", "seq": seq, "round": 7, "offset": 99}
+
+
+def test_a_session_without_a_last_number_continues_after_that_of_the_node():
+    session = new_session(None, window=2)
+    add(session, "abc")
+    link = connect(session, last_seq=40)
+    assert sent(session) == [(41, "a"), (42, "b")]
+    acked = session.receive(link, ack(42), 0.0)
+    assert [(message.seq, message.round, message.offset) for message in acked] == [(41, 7, None), (42, 7, 99)]
+    assert sent(session) == [(43, "c")]
+
+
+def test_only_messages_that_were_never_sent_can_be_withdrawn():
+    session = new_session()
+    link = connect(session)
+    first = add(session, "a")
+    sent(session)
+    session.drop(link, 0.0)
+    later = add(session, "bc")
+    assert session.withdraw([*first, later[0]]) == 1
+    connect(session)
+    assert sent(session) == [(1, "a"), (2, "c")]
+
+
+def test_a_node_is_left_only_while_it_owes_an_answer():
+    session = new_session(silence_s=3.0)
+    link = connect(session)
+    session.advance(100.0)
+    assert session.failover.link is link
+    add(session, "a")
+    sent(session, 100.0)
+    assert session.failover.wake_at == 103.0
+    session.advance(103.0)
+    assert session.failover.link.node == 1
+
+
+def test_a_late_answer_of_the_own_node_is_not_mistaken_for_a_replaced_log():
+    session = new_session(renumbers=True)
+    session.drop(connect(session), 0.0)
+    other = connect(session)
+    session.advance(HOME_S)
+    probe = session.failover.probe
+    session.connected(probe, HOME_S)
+    add(session, "ab")
+    sent(session, HOME_S)
+    session.receive(other, ack(1), HOME_S)
+    session.receive(probe, {"ok": True, "session": "s", "last_seq": 0}, HOME_S)
+    assert session.events[-1] == Linked(node=0, missing=0)
+    assert session.failover.links == (probe,)
+    assert sent(session, HOME_S) == [(2, "b")]
+
+
+def test_a_session_continues_at_the_end_of_a_replaced_log():
+    session = new_session(10, renumbers=True)
+    link = connect(session, last_seq=10)
+    add(session, "a")
+    sent(session)
+    session.drop(link, 0.0)
+    connect(session, last_seq=4)
+    assert session.events[-1] == Linked(node=1, missing=6)
+    assert sent(session) == [(5, "a")]
+
+
+def test_a_refusal_ends_the_session_and_names_its_message():
+    session = new_session()
+    link = connect(session)
+    messages = add(session, "ab")
+    sent(session)
+    session.receive(link, {"ok": False, "seq": 1, "code": "conflict", "error": "taken", "retry": False}, 0.0)
+    assert [message.is_refused for message in messages] == [True, False]
+    assert (session.error.code, session.failover.links, session.record_unknown(0.0)) == ("conflict", (), 1)
+
+
+@pytest.mark.parametrize("line", [b"HTTP/1.1 400 Bad Request\n", b"[1]\n", b"\xff\n", b"x" * 2_000_000], ids=range(4))
+def test_a_server_that_is_not_a_node_is_left(line):
+    session = new_session()
+    link = connect(session)
+    for reply in link.parse(line):
+        session.receive(link, reply, 0.0)
+    assert session.failover.link is None
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_what_a_session_knows_of_each_message_is_true_whatever_is_lost(seed):
+    chance = random.Random(seed)
+    session = new_session(renumbers=True)
+    file = []
+    messages = []
+    for step in range(400):
+        now = step * 0.3
+        messages += add(session, [f"m{step}"])
+        session.withdraw(chance.sample(messages[-5:], 1))
+        session.advance(now)
+        for link in session.failover.links:
+            if chance.random() < 0.2:
+                session.drop(link, now)
+            elif not link.is_ready:
+                session.connected(link, now)
+                session.receive(link, {"ok": True, "session": "s", "last_seq": len(file)}, now)
+        requests = sent(session, now)
+        arrived = requests[: chance.randint(0, 2 * len(requests))]
+        for seq, text in arrived:
+            if seq > len(file):
+                file.append(text)
+            assert file[seq - 1] == text
+        if arrived and chance.random() < 0.7:
+            session.receive(session.failover.link, ack(arrived[-1][0]), now)
+        if arrived != requests:
+            session.drop(session.failover.link, now)
+    assert session.acked > 50
+    assert file == [message.text for message in messages if message.text in file]
+    for message in messages:
+        if message.node is not None:
+            assert file[message.seq - 1] == message.text
+        if not message.seq:
+            assert message.text not in file
