@@ -15,6 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # These files mark what has been installed into the virtual environment.
 RUNS := $(VENV)/.votesync-runs
 TESTS := $(VENV)/.votesync-tests
+SERVERS := $(VENV)/.votesync-servers
 FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
 
@@ -92,7 +93,12 @@ $(SUITES): $(TESTS)
 long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; about an hour
 	@$(BIN)/python -m tests.run_all $(LONG)
 
-long-tests: $(TESTS) ## Run the tests marked as long
+$(SERVERS): $(TESTS) requirements-servers.txt
+	@echo "Installing the servers that the long tests run (once)" >&2
+	@$(PIP) --requirement requirements-servers.txt
+	@touch $@
+
+long-tests: $(SERVERS) ## Run the tests marked as long
 	$(PYTEST) tests -m long --ignore tests/e2e/faults $(WORKERS)
 
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record
@@ -129,7 +135,7 @@ $(BENCHES): $(RUNS)
 	@$(PIP) --editable '.[fast,bench]'
 	@touch $@
 
-bench: $(BENCHES) ## Compare with etcd, PySyncObj and Redis, and update docs/PERFORMANCE.md (BENCH=compare|nodes|…)
+bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update docs/PERFORMANCE.md (BENCH=compare|nodes|…)
 	$(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created

@@ -18,6 +18,7 @@ from benchmarks import (
     day,
     floods,
     handover,
+    jetstream,
     machine,
     report,
     round_cost,
@@ -47,6 +48,7 @@ def curve(name: str) -> Run:
 RUNS: Mapping[str, Run] = {
     "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
+    "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
     **{name: curve(name) for name in curves.CURVES},
     "crowd": lambda o: crowd.crowd(o.dir, span(o, 3.0), o.repetitions or 9),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
@@ -79,7 +81,9 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--seconds", type=float, help="of each measurement")
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     options.add_argument(
-        "--repetitions", type=int, help="of each measurement (default: 3; up 5; crowd 9; failover, handover, top 20)"
+        "--repetitions",
+        type=int,
+        help="of each measurement (default: 3; up 5; jetstream 6; crowd 9; failover, handover, top 20)",
     )
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from statistics import median
 from typing import Any
 
 from benchmarks.stats import short, spread, spread_text, table
@@ -166,9 +167,44 @@ def writers(result: Result) -> str:
     return "\n\n".join([machine_line(result), table(columns, rows), caption])
 
 
+def _ratio_cell(ours: list[float], theirs: list[float], limit: float, *, at_least: bool) -> str:
+    """The median of the ratios of measurements that were taken one after the other, and whether it meets its target."""
+    ratio = median(own / other for own, other in zip(ours, theirs, strict=True))
+    return f"**{ratio:.2f}** {'✓' if _holds(ratio, limit, at_least) else '✗'}"
+
+
+def jetstream(result: Result) -> str:
+    """The library beside JetStream, and beside a plain socket client."""
+    loads = []
+    for fact in result["facts"]:
+        ours = fact["rates"]["votesync"]
+        theirs = fact["rates"]["jetstream"]
+        ratio = _ratio_cell(ours, theirs, fact["target"], at_least=True)
+        loads.append([fact["title"], spread_text(spread(ours)), spread_text(spread(theirs)), ratio, f"≥ {fact['target']:g}"])
+    alone, ten = result["facts"][:2]
+    costs = []
+    for title, figures, limit, at_least in (
+        ("processor µs per `append`, one process", alone["cpu_us"], 2.0, False),
+        ("msg/s, ten processes", ten["rates"], 0.9, True),
+    ):
+        cells = [spread_text(spread(figures[name])) for name in ("votesync", "plain")]
+        ratio = _ratio_cell(figures["votesync"], figures["plain"], limit, at_least=at_least)
+        costs.append([title, *cells, ratio, f"{'≥' if at_least else '≤'} {limit:g}"])
+    runs = f"medians (least–greatest) of {len(alone['rates']['votesync'])} runs of {result['seconds']:g} s"
+    return "\n\n".join(
+        [
+            machine_line(result),
+            table(["load", "votesync msg/s", "JetStream msg/s", "ratio", "asked"], loads),
+            table(["cost of the library", "`import votesync`", "plain socket", "ratio", "asked"], costs),
+            f"{result['versions']}; {runs}.",
+        ]
+    )
+
+
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "compare": compare,
     "writers": writers,
+    "jetstream": jetstream,
     "round-cost": lambda result: f"{machine_line(result)}\n\n{result['text']}",
     "nodes": curve,
     "sizes": curve,

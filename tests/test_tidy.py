@@ -21,6 +21,7 @@ def words(text: str) -> list[str]:
 # Pure modules without side effects. Their allowed imports are listed below.
 PURE = words("""
     node_runtime/protocol/* node_runtime/core/* node_runtime/net/faults
+    node_runtime/client/session node_runtime/client/failover node_runtime/client/calls node_runtime/client/records
     votesync_cli/errors votesync_cli/result votesync_cli/project/* votesync_cli/engines/base votesync_cli/engines/plan
     votesync_cli/engines/readiness votesync_cli/durations
     votesync_cli/verify/* votesync_cli/chaos/fault_words votesync_cli/chaos/plan
