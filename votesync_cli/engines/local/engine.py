@@ -215,7 +215,8 @@ class LocalEngine(Engine):
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
 
     def _assigned(self, project: ComposeProject, previous: Ports) -> Ports:
-        return services.assign_ports(project.services, previous, partial(self._reservations.take, str(_place(project))))
+        take = partial(self._reservations.take, str(_place(project)), avoid_time_wait=project.links is not None)
+        return services.assign_ports(project.services, previous, take)
 
     def _held_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
         """The reservations of the project's ports, as descriptors for a service to keep while it runs.

@@ -34,10 +34,11 @@ class Reservations:
     def __init__(self) -> None:
         self.held: dict[int, int] = {}  # port -> descriptor
 
-    def take(self, owner: str, port: int, is_published: bool = False) -> bool:
+    def take(self, owner: str, port: int, is_published: bool = False, *, avoid_time_wait: bool = False) -> bool:
         """Reserve a port for a project; False if another program listens on it or another project has reserved it.
 
         A port that `is_published` has no alternative, so it is taken from a project of which nothing runs.
+        `avoid_time_wait` is for nodes that may not set SO_REUSEADDR.
         """
         if port in self.held:
             return True
@@ -45,18 +46,19 @@ class Reservations:
         guard = _open(f"{port}.guard")
         try:
             wait_until(lambda: platform.lock(guard), _GUARD_S, 0.002)
-            return self._take(owner, port, is_published)
+            return self._take(owner, port, is_published, reuse=is_published or not avoid_time_wait)
         finally:
             os.close(guard)
 
-    def _take(self, owner: str, port: int, is_published: bool) -> bool:
+    def _take(self, owner: str, port: int, is_published: bool, *, reuse: bool) -> bool:
         handle = _open(str(port))
         if not platform.lock(handle):
             reserved = platform.read_at(handle, _MOST, 0) == os.fsencode(owner)  # by running services of this project
             os.close(handle)
             return reserved and is_free(port)
         before = os.fsdecode(platform.read_at(handle, _MOST, 0))
-        if not is_free(port) or (before not in ("", owner) and not is_published and _is_port_of(Path(before), port)):
+        is_usable = is_free(port, reuse=reuse)
+        if not is_usable or (before not in ("", owner) and not is_published and _is_port_of(Path(before), port)):
             os.close(handle)
             return False
         os.ftruncate(handle, 0)
@@ -79,10 +81,10 @@ def _is_port_of(project: Path, port: int) -> bool:
         return False
 
 
-def is_free(port: int) -> bool:
-    """Whether a server could listen on this port now; TIME_WAIT does not matter."""
+def is_free(port: int, *, reuse: bool = True) -> bool:
+    """Whether a server could listen on this port now; with `reuse` (SO_REUSEADDR), TIME_WAIT does not matter."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        if platform.IS_POSIX:  # on Windows, it would let two servers have the same port
+        if reuse and platform.IS_POSIX:  # on Windows, it would let two servers have the same port
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((LOOPBACK, port))
