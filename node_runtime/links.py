@@ -1,7 +1,8 @@
 """`python -m node_runtime links`: the links between nodes that are not votesync's own, and the answers of their admin sockets.
 
 Such a node has no admin socket. This process has one for all of them, where a request names its `node`: it disturbs the node's
-links, and asks the node for its status as a client would.
+links, and asks the node for its status as a client would. With PROBE=0 it sends nothing to the nodes' client ports: a node of
+the text protocol would write the request into the file, and may accept only one connection.
 """
 
 from __future__ import annotations
@@ -22,32 +23,34 @@ from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
 from node_runtime.net.faults import INNER_KINDS, FaultPanel
 from node_runtime.net.kept_faults import FAULTS, keep, kept
 from node_runtime.net.listener import Listener
-from node_runtime.net.relay import Relay
+from node_runtime.net.relay import Relay, is_in_socket_table, listens
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address, LinksConfig
 from node_runtime.protocol.messages import NodeId
+from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
 
 ANSWER_S = 1.0  # for a node to answer
 STDOUT = 1
 TICK_S = 0.005  # between two looks whether a fault has ended
+SPEAKS_TEXT = "it speaks the text protocol: start over with `votesync up --fresh --node-protocol text`"
 NO_ACCESS = "votesync cannot disturb the clock, the disks or the clients of a node that is not its own."
 
 
 def main(env: Mapping[str, str]) -> int:
     """Run the links until SIGTERM or SIGINT."""
     try:
-        asyncio.run(_serve(LinksConfig.from_env(env)))
+        asyncio.run(_serve(LinksConfig.from_env(env), probes=env.get("PROBE") != "0"))
     except (NodeError, OSError) as error:
         sys.stderr.write(f"votesync links: {error}\n")
         return error.exit_code if isinstance(error, NodeError) else 4
     return 0
 
 
-async def _serve(config: LinksConfig) -> None:
+async def _serve(config: LinksConfig, *, probes: bool) -> None:
     ended = end_of_service()
     log = LogWriter(STDOUT)
-    desk = Desk(config, Relay(config.peers, config.links), log.write)
+    desk = Desk(config, Relay(config.peers, config.links), log.write, probes=probes)
     server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), desk.serve), bind_sockets(config.data_dir))
     desk.start()
     try:
@@ -62,7 +65,8 @@ async def _serve(config: LinksConfig) -> None:
 class Desk:
     """Answers requests about the nodes, and logs their faults as votesync's own nodes do."""
 
-    def __init__(self, config: LinksConfig, relay: Relay, log: Callable[[bytes], object]) -> None:
+    def __init__(self, config: LinksConfig, relay: Relay, log: Callable[[bytes], object], *, probes: bool = True) -> None:
+        self._probes = probes
         self.relay = relay
         self._log = log
         self._clock = Clock()
@@ -76,6 +80,7 @@ class Desk:
             panel.restore(kept(self._kept[node], steady_ticks()), steady_ticks())
         self._ready = set[NodeId]()  # have answered a client
         self._silent = dict[NodeId, int]()  # node -> the start since which it is known not to answer `status`
+        self._text_nodes = set[NodeId]()  # have answered a JSON request in the text protocol
         self._is_ticking = False
 
     def start(self) -> None:
@@ -97,6 +102,8 @@ class Desk:
         op, node = request.get("op"), request.pop("node", None)
         if op == "health" and node is None:
             return await self._health()
+        if op == "open":
+            return {"ok": True, "nodes": await self.relay.open_nodes()}
         if op == "traffic":
             links = [{"from": a, "to": b, "messages": m, "bytes": n} for (a, b), (m, n) in sorted(self.relay.traffic.items())]
             return {"ok": True, "links": links}
@@ -155,18 +162,30 @@ class Desk:
 
     async def _status(self, node: NodeId) -> dict[str, Any]:
         """What a node says of itself, with `healthy` and `why`. Many nodes answer only `hello`, which says that they serve."""
+        if not self._probes:
+            return await self._passive_status(node)
         address, start, reported = self._nodes[node], self.relay.starts[node], dict[str, Any]()
-        if self._silent.get(node) != start:
+        if self._silent.get(node) != start and node not in self._text_nodes:
             reply = await ask(address, b'{"op":"status"}\n')
+            if reply.get("error") == SPEAKS_TEXT:
+                self._text_nodes.add(node)
             reported = {name: value for name, value in reply.items() if name != "ok"} if reply.get("ok") is True else {}
             if not reported and start:
                 self._silent[node] = start
+        if node in self._text_nodes:
+            return {"healthy": False, "why": SPEAKS_TEXT}
         if "healthy" in reported:
             return {"why": "", **reported}
         reply = await ask(address, hello_request("votesync"))
         healthy = isinstance(reply.get("last_seq"), int)
         why = "" if healthy else str(reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}")
         return {**reported, "healthy": healthy, "why": why}
+
+    async def _passive_status(self, node: NodeId) -> dict[str, Any]:
+        """Call a node healthy once it has listened for clients, or at once if only a connection could show that."""
+        address = self._nodes[node]
+        healthy = node in self._ready or not is_in_socket_table(address) or await listens(address)
+        return {"healthy": healthy, "why": "" if healthy else f"it does not listen on PORT ({address.port}) yet"}
 
 
 async def ask(address: Address, request: bytes) -> dict[str, Any]:
@@ -176,7 +195,11 @@ async def ask(address: Address, request: bytes) -> dict[str, Any]:
             reader, writer = await asyncio.open_connection(address.host, address.port)
             with contextlib.closing(writer):
                 writer.write(request)
-                reply = json.loads(await reader.readline() or b"null")
+                start = await reader.read(len(SLEEP))
+                if start in (COMMITTED[: len(SLEEP)], SLEEP):
+                    return {"error": SPEAKS_TEXT}
+                line = start if start.endswith(b"\n") else start + await reader.readline()
+                reply = json.loads(line or b"null")
     except (OSError, TimeoutError, ValueError) as error:
         return {"error": f"no answer to clients yet: {error or type(error).__name__}"}
     return reply if isinstance(reply, dict) else {"error": "clients were answered with something else than JSON objects"}

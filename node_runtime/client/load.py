@@ -21,6 +21,7 @@ from node_runtime.client.credentials import PLAIN, Credentials
 from node_runtime.client.histogram import Histogram
 from node_runtime.client.history import History, Progress, now_mono, read_events, read_progress
 from node_runtime.client.link import ask_last_seq
+from node_runtime.client.text_load import run_text_batch
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
 from node_runtime.protocol.config import LoadConfig
 from node_runtime.protocol.messages import MAX_SEQ
@@ -274,7 +275,9 @@ def _batch_main(config: LoadConfig, credentials: Credentials) -> int:
         code = stop_on_signals(stop)
         if config.timeout is not None:
             asyncio.get_running_loop().call_later(config.timeout, stop.set)
-        return 0 if await run_batch(config, stop, say, credentials=credentials) else (code[0] if code else 1)
+        is_text = os.environ.get("NODE_PROTOCOL") == "text"
+        batch = run_text_batch(config, stop, say) if is_text else run_batch(config, stop, say, credentials=credentials)
+        return 0 if await batch else next(iter(code), 1)
 
     return asyncio.run(run())
 

@@ -82,6 +82,17 @@ class Relay:
         for stream in list(self.streams):
             stream.resume()
 
+    async def open_nodes(self) -> list[NodeId]:
+        """Wait until the links to all nodes that listen now are open, and return these nodes."""
+        listening = []
+        for node, address in self._peers.items():
+            while await listens(address):
+                if all(way in self._servers for way in self._links if way[1] == node):
+                    listening.append(node)
+                    break
+                await asyncio.sleep(LOOK_S)
+        return listening
+
     def sent(self, node: NodeId) -> int:
         """How many messages this node has sent to the others."""
         return sum(messages for (source, _), (messages, _) in self.traffic.items() if source == node)
@@ -134,12 +145,17 @@ class Relay:
         self._servers[way] = await Listener.at(self._links[way].host, self._links[way].port, lambda: _Caller(self, way))
 
 
+def is_in_socket_table(address: Address) -> bool:
+    """Whether `listens` can answer for this address without connecting to it."""
+    return address.host == "127.0.0.1" and os.path.exists(_SOCKETS[0])
+
+
 async def listens(address: Address) -> bool:
     """Whether a program accepts connections there. On this machine, Linux tells; elsewhere a connection has to be tried.
 
     Raises: OSError where the system has no descriptor or memory for that.
     """
-    if address.host == "127.0.0.1" and os.path.exists(_SOCKETS[0]):
+    if is_in_socket_table(address):
         listening = re.compile(rb":%04X [0-9A-F]+:0000 0A " % address.port)
         return any(listening.search(Path(table).read_bytes()) for table in _SOCKETS if os.path.exists(table))
     try:

@@ -176,7 +176,7 @@ def _spec(common: Common, settings: Mapping[str, Any], asked: Mapping[str, Any],
     settings = {option: value for option, value in settings.items() if option not in ended}
     if not asked.keys().isdisjoint({"node", "node_image"}):  # another node: nothing of the one before applies
         asked = {**asked, "node_dir": _here(compose_file(common).parent.resolve())}
-        settings = {name: value for name, value in settings.items() if name not in {"node", "node_image"}}
+        settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
     spec = spec_from(settings, asked, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
     return replace(spec, image=image_name(spec.base_image))
 

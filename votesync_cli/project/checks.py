@@ -19,8 +19,9 @@ _NODE = (
 )
 _CLIENT = (
     "ID CLUSTER NODES MESSAGES RATE WATCH_RATE IN_FLIGHT SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES"
+    " NODE_PROTOCOL"
 )
-_LINKS = "NODES PEERS LINKS DATA_DIR FAULTS"
+_LINKS = "NODES PEERS LINKS DATA_DIR FAULTS PROBE"
 _VARIABLES = {"node": {*_NODE.split(), *TUNABLES}, "client": {*_CLIENT.split()}, "links": {*_LINKS.split()}}
 
 Links = Mapping[tuple[int, int], Address]  # (from, to) -> where the link begins

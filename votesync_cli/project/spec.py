@@ -89,7 +89,11 @@ class ClusterSpec(Tunables):
     )
     node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
+    node_protocol: Literal["json", "text"] = _option(
+        "json", "--node-protocol", "What a node of your own speaks to clients: JSON Lines, or the original assignment's text"
+    )
     node_dir: str = "."
+    probe: bool = True  # whether the links send requests to nodes of your own, to see if they are healthy
     first: int | None = None  # how many nodes the cluster started with, if that was another number
     generation: int = 0  # how often `votesync recover` has rebuilt the cluster
     image: str = "votesync-node:latest"
@@ -204,6 +208,7 @@ class ClusterSpec(Tunables):
             "WATCH_RATE" if self.rate is None else "RATE": f"{self.pace:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
+            **({"NODE_PROTOCOL": "text"} if self.node_protocol == "text" else {}),
             **({"TLS_CA": f"{TLS_DIR}/ca.pem", "CLIENT_TOKEN_FILE": f"{TLS_DIR}/token"} if self.is_secured else {}),
         }
 
@@ -243,6 +248,7 @@ class ClusterSpec(Tunables):
             "LINKS": format_links(self.links()),
             "DATA_DIR": "/data",
             **({"FAULTS": "1"} if self.takes_faults else {}),
+            **({} if self.probe and self.node_protocol == "json" else {"PROBE": "0"}),
         }
 
     def settings(self) -> dict[str, Any]:

@@ -1,0 +1,86 @@
+"""The critical sections that a node of your own prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Pure.
+
+The node takes the times itself, while it holds its lock. So an overlap is real however late its output is read.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from decimal import Decimal
+from typing import NamedTuple
+
+# Not anchored to the line: threads that print at the same time share lines.
+_MARK = re.compile(r"(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
+_BARE_MARK = re.compile(r"\s*(ENTER|LEAVE)\b")
+_MICROSECONDS = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}  # by digits of a Unix time
+
+
+class Section(NamedTuple):
+    """A time in which a node was in its critical section, in microseconds.
+
+    If the node printed no LEAVE, because it died or still waits, only the moment of entering is known: `end` is `start`.
+    """
+
+    start: int
+    end: int
+    node: int
+    has_left: bool = True
+
+
+class Overlap(NamedTuple):
+    """Two nodes in their critical sections: `intruder` entered before `holder` left."""
+
+    holder: Section
+    intruder: Section
+
+    @property
+    def text(self) -> str:
+        """The overlap as a clause."""
+        return f"node {self.intruder.node} entered the critical section while node {self.holder.node} was in it"
+
+
+def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Section]:
+    """Return the sections in the output of one node. `shift` is added to its Unix times in microseconds."""
+    sections: list[Section] = []
+    for line in lines:
+        for word, time in _marks(line):
+            moment = time + shift
+            if word == "ENTER":
+                sections.append(Section(moment, moment, node, has_left=False))
+            elif sections and not sections[-1].has_left and moment >= sections[-1].start:
+                sections[-1] = Section(sections[-1].start, moment, node)
+    return sections
+
+
+def _marks(line: str) -> Iterator[tuple[str, int]]:
+    for word, number in _MARK.findall(line):
+        unit = _MICROSECONDS.get(len(number.partition(".")[0]))
+        if unit is not None:
+            yield word, int(Decimal(number) * unit)
+
+
+def is_mark(line: str) -> bool:
+    """Whether a line has an ENTER or a LEAVE with its time."""
+    return any(_marks(line))
+
+
+def is_mark_without_time(line: str) -> bool:
+    """Whether a line begins with ENTER or LEAVE, but has no Unix time."""
+    return _BARE_MARK.match(line) is not None and not is_mark(line)
+
+
+def find_overlaps(sections: Iterable[Section]) -> list[Overlap]:
+    """Return an overlap for each section that began while another node was in its own, in the order of time.
+
+    Equal times never count, because a coarse clock shows the same time before and after the lock has changed hands.
+    """
+    overlaps = []
+    current: list[Section] = []
+    for section in sorted(sections):
+        current = [other for other in current if other.end > section.start]
+        holders = [other for other in current if other.node != section.node and other.start < section.end]
+        if holders:
+            overlaps.append(Overlap(holders[0], section))
+        current.append(section)
+    return overlaps
