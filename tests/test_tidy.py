@@ -27,6 +27,7 @@ PURE = words("""
     votesync_cli/verify/* votesync_cli/chaos/fault_words votesync_cli/chaos/plan
     votesync_cli/chaos/results votesync_cli/votes/* votesync_cli/insight/* votesync_cli/jsonlines
     votesync_cli/lab/grade/promises votesync_cli/lab/grade/scenarios votesync_cli/lab/grade/trial votesync_cli/lab/grade/story
+    votesync_cli/lab/grade/setup votesync_cli/lab/grade/contract_rules
     votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/live/chronicle votesync_cli/live/guard
 """)
 NOT_PURE = words("""

@@ -15,6 +15,7 @@ import json
 import os
 from itertools import combinations
 from pathlib import Path
+from time import time as now
 
 ME = int(os.environ["ID"])
 PEERS = {int(node): address for node, _, address in (peer.partition("=") for peer in os.environ["PEERS"].split(","))}
@@ -117,9 +118,11 @@ async def append(session: str, seq: int, time: int, text: str) -> None:
     entry = f"Container {ME} \nMensagem: client {session} time: {time} - message: {text}\n{'#' * 56}\n"
     async with turn:
         await lock.acquire()
+        print(f"ENTER {now()}", flush=True)  # with these two lines, votesync checks that one node writes at a time
         if seq > last_seq(session):
             with OUTPUT.open("ab") as file:
                 file.write(entry.encode())  # a full disk leaves half of it there, which nobody repairs
+        print(f"LEAVE {now()}", flush=True)
         lock.release()
 
 
@@ -127,10 +130,10 @@ async def hear_client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     with contextlib.closing(writer), contextlib.suppress(ConnectionError):
         async for line in reader:
             request = json.loads(line)
-            answer = {"ok": True, "session": request["session"]}
+            answer = {"ok": request["op"] in ("hello", "append"), "session": request.get("session")}
             if request["op"] == "hello":
                 answer["last_seq"] = last_seq(request["session"])
-            else:
+            elif request["op"] == "append":
                 messages = request.get("messages") or [(request["time"], request["message"])]
                 for seq, (time, text) in enumerate(messages, request["seq"]):
                     await append(request["session"], seq, time, text)

@@ -5,13 +5,13 @@ import threading
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
-from votesync_cli.lab.grade.clients import TrialClient
+from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.crowd import Crowd
 from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.scenarios import Phase
 
 
-class AnsweredLate(TrialClient):
+class AnsweredLate(JsonClient):
     """Gets its answers at the moment when nobody waits for them any more."""
 
     asked = threading.Semaphore(0)
@@ -24,7 +24,7 @@ class AnsweredLate(TrialClient):
 def test_twins_can_be_stopped_between_two_messages(tmp_path):
     nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
     reader = FileReader(tmp_path / "output.txt")
-    clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, moves=True) for node in nodes]
+    clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, 1.5) for node in nodes]
     crowd = Crowd(clients, Phase(manner="twins"))
     assert all(AnsweredLate.asked.acquire(timeout=LIMIT) for _ in range(2 * len(clients)))
     assert [draft.seq for draft in crowd.end()] == [2, 2, 2]

@@ -1,15 +1,22 @@
 """The score card over all runs, as a page, as JSON and as JUnit's XML; and the table of scenarios behind it."""
 
+import inspect
+import re
+from dataclasses import replace
+from pathlib import Path
 from xml.etree import ElementTree as Xml
 
 import pytest
 
 from votesync_cli.chaos.fault_words import parse_fault
+from votesync_cli.lab.grade import verb
 from votesync_cli.lab.grade.card import Card, Played
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import DOUBLE, LOSS, MINORITY, PROMISES
-from votesync_cli.lab.grade.scenarios import LEVELS, MANNERS, SCENARIOS, SEATS, scenarios_up_to
+from votesync_cli.lab.grade.scenarios import LEVELS, MANNERS, SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.lab.grade.story import FailureStory
+from votesync_cli.lab.grade.verb import plan_runs
 from votesync_cli.views.page import text
 
 LOST = FailureStory("message 1 of client c0 is gone", (("sent", "message 1 <&>"),))
@@ -23,7 +30,7 @@ def played(scenario, seed, **grades):
 
 
 CARD = Card(
-    "python my node.py",
+    Setup("python my node.py"),
     (
         played("restart", 1, no_loss=Grade.BROKEN, minority=Grade.KEPT),
         played("one-client", 1, no_loss=Grade.KEPT),
@@ -36,8 +43,8 @@ def test_a_promise_is_broken_if_one_run_breaks_it_and_kept_only_if_one_run_tried
     grades = {row.promise: row.grade for row in CARD.rows}
     assert (grades[LOSS], grades[MINORITY], grades[DOUBLE]) == (Grade.BROKEN, Grade.KEPT, Grade.UNTRIED)
     assert CARD.exit_code == 1
-    assert Card(None, (played("restart", 1, minority=Grade.KEPT),)).exit_code == 0
-    assert Card(None, (played("restart", 1),)).exit_code == 3
+    assert Card(Setup(), (played("restart", 1, minority=Grade.KEPT),)).exit_code == 0
+    assert Card(Setup(), (played("restart", 1),)).exit_code == 3
 
 
 def test_the_page_shows_the_simplest_scenario_that_breaks_a_promise_and_how_to_repeat_it():
@@ -66,21 +73,68 @@ def test_junit_has_a_test_for_each_promise_and_scenario():
     assert "message 1 <&>" in (suite.findtext("testcase/failure") or "")
 
 
+def test_the_page_names_the_recorded_run_with_the_fewest_messages_and_repeats_the_options():
+    story = replace(LOST, subject="c0:1")
+    runs = [
+        replace(played("twins", seed, no_loss=Grade.BROKEN), messages=messages, run=Path(f"runs/run-{seed}"))
+        for seed, messages in ((1, 30), (2, 12))
+    ]
+    runs = [replace(run, findings=tuple(replace(f, shown=f.shown and story) for f in run.findings)) for run in runs]
+    card = Card(Setup("node", nodes=5, timeout=30, repeat=50), (*runs, played("twins", 3, no_loss=Grade.KEPT)))
+    assert "by twins, in 2 of 3 runs" in text(card.page)
+    assert [line.strip() for line in text(card.page, 40).splitlines() if line.startswith("  votesync")] == [
+        "votesync grade node --scenario twins --seed 2 --nodes 5 --timeout 30 --repeat 50",
+        "votesync timeline --run run-2",
+        "votesync explain c0:1 --run run-2",
+        "votesync live --run run-2",
+    ]
+
+
+def test_a_breach_of_the_contract_fails_the_grading_although_all_promises_are_kept():
+    breach = FailureStory("node 0 answered last_seq 0", hint="Count.")
+    card = Card(Setup("node"), (replace(played("restart", 1, no_loss=Grade.KEPT), breaches=(breach,)),))
+    assert card.exit_code == 1
+    assert "The node keeps the contract? No: node 0 answered last_seq 0.\nHint: Count.\n" in text(card.page)
+    assert card.sentence.endswith("it does not keep the contract (1 run).")
+    assert Xml.fromstring(card.junit()).find("testsuite/testcase[@classname='contract']/failure") is not None
+
+
+@pytest.mark.parametrize(("counts", "is_said"), [((0, 0), True), ((0, 4), False), ((None, None), False)])
+def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
+    card = Card(Setup("node"), tuple(replace(played("retry", 1, no_loss=Grade.KEPT), peer_messages=n) for n in counts))
+    assert ("never exchanged a message" in card.sentence) == is_said
+
+
+def test_hints_name_only_options_of_grade():
+    sources = [path.read_text("utf-8") for path in Path(verb.__file__).parent.glob("*.py") if path.name != "verb.py"]
+    named = {option for source in sources for option in re.findall(r"(?:use|[Ww]ith) --([a-z-]+)", source)}
+    assert {"timeout", "nodes"} <= named <= {"engine", *inspect.signature(verb.grade).parameters}
+
+
+def test_runs_are_repeated_and_those_that_need_json_are_left_out_for_the_text_protocol():
+    assert plan_runs(Setup(repeat=2), ["twins", "any-text"], 3) == [("twins", 3), ("any-text", 3)] * 2
+    assert plan_runs(Setup(protocol="text"), ["twins", "any-text"], None) == [("any-text", 1)]
+    assert "again" not in {phase.manner for phase in SCENARIOS["restart"].phases_for(1, Setup(protocol="text"))}
+
+
+@pytest.mark.parametrize("setup", [Setup(), Setup(nodes=5)])
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_the_faults_of_a_scenario_are_words_of_the_command_line(name):
+def test_the_faults_of_a_scenario_are_words_of_the_command_line(name, setup):
     scenario = SCENARIOS[name]
     assert scenario.summary.endswith(".")
-    for phase in (phase for seed in range(1, scenario.seeds + 1) for phase in scenario.seated(seed)):
+    for phase in (phase for seed in scenario.seeds_for(setup) for phase in scenario.phases_for(seed, setup)):
         assert phase.manner in MANNERS
         assert phase.proves in {"", *PROMISES}
-        for verb, *words in map(str.split, phase.faults):
-            if verb not in {"kill", "start", "pause", "unpause", "heal", "fill-disk"}:
-                parse_fault([verb, *words], range(len(SEATS)), lambda _: [])
+        for action, *words in map(str.split, phase.faults):
+            if action not in {"kill", "start", "pause", "unpause", "heal", "fill-disk"}:
+                parse_fault([action, *words], range(setup.nodes), lambda _: [])
 
 
 def test_each_node_is_the_victim_of_one_seed():
-    victims = {phase.faults for seed in (1, 2, 3) for phase in SCENARIOS["dead-node"].seated(seed)[:1]}
-    assert victims == {("kill 0",), ("kill 1",), ("kill 2",)}
+    scenario = SCENARIOS["dead-node"]
+    setup = Setup(nodes=5)
+    victims = [scenario.phases_for(seed, setup)[0].faults for seed in scenario.seeds_for(setup)]
+    assert victims == [(f"kill {node}",) for node in range(5)]
 
 
 def test_a_level_includes_those_below_it():

@@ -5,7 +5,9 @@ from dataclasses import replace
 from tests.unit.grade_maker import SECOND, again, block, sent, trial
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, judge
-from votesync_cli.lab.grade.trial import Awaited, Sight, Trial, TrialFault
+from votesync_cli.lab.grade.trial import Awaited, Reply, Sight, Trial, TrialFault, TrialMessage
+from votesync_cli.votes.node_output import NodeOutput
+from votesync_cli.votes.sections import Section
 
 FIRST, SECOND_ONE = sent("c0", 1, 0.0, 0.1), sent("c1", 1, 0.2, 0.3, node=1)
 GOOD = block(FIRST) + block(SECOND_ONE, node=1)
@@ -47,6 +49,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
         "fault: 0.05 s  Killed node 0",
         "answered: 0.10 s  node 0 says that message 1 is in the file",
         "file: nothing of message 1 of client c0",
+        "expected: the message is in the file when it is acknowledged, and stays there",
     ]
 
 
@@ -68,7 +71,7 @@ def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing
 def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
     shown = broken(trial(tmp_path, b"Container 0 \nMensagem: 1\n" + b"#" * 56 + b"\n", FIRST), named.ORDER)
     assert "`client <session> time: <time> - message: <text>`" in shown.what
-    assert lines_of(shown)[-1] == "line 2: Mensagem: 1"
+    assert "line 2: Mensagem: 1" in lines_of(shown)
 
 
 def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
@@ -85,7 +88,11 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path)
         awaited=(Awaited(named.MINORITY, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
     )
     assert broken(run, named.MINORITY).what == "message 1 of client c0 got no answer within 10 s"
-    assert lines_of(broken(run, named.MINORITY))[-1] == "line 2: Mensagem: client c0 time: 1001 - message: 1"
+    assert lines_of(broken(run, named.MINORITY))[-2:] == [
+        "line 2: Mensagem: client c0 time: 1001 - message: 1",
+        'expected: {"ok":true,"session":"c0","seq":1}',
+    ]
+    assert "waiting for the one that has failed" in broken(run, named.MINORITY).hint
     assert grades(run)[named.ANSWERED] is Grade.UNTRIED
 
 
@@ -98,7 +105,7 @@ def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path):
 
 
 def test_what_a_node_answered_instead_is_shown(tmp_path):
-    strange = replace(sent("c0", 1, 0.0), replies=((SECOND, 0, '{"ok": true}'),))
+    strange = replace(sent("c0", 1, 0.0), replies=[Reply(SECOND, 0, '{"ok": true}')])
     run = replace(trial(tmp_path, b"", strange), awaited=(Awaited(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),))
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was not acknowledged"
     assert 'answered: 1.00 s  node 0: {"ok": true}' in lines_of(broken(run, named.ANSWERED))
@@ -119,6 +126,52 @@ def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
 
 
 def test_nodes_that_do_not_start_answer_nobody():
-    run = Trial(problem="Node 0 ended with exit code 1", log=("NameError: name 'sys' is not defined",))
-    assert lines_of(broken(run, named.ANSWERED)) == ["log: NameError: name 'sys' is not defined"]
+    run = Trial(problem="Node 0 ended with exit code 1", outputs={0: NodeOutput(("NameError: name 'sys' is not defined",), 1)})
+    assert lines_of(broken(run, named.ANSWERED)) == ["node 0: NameError: name 'sys' is not defined"]
     assert set(grades(run).values()) == {Grade.BROKEN, Grade.UNTRIED}
+
+
+def test_a_missing_answer_is_shown_with_the_error_of_another_node(tmp_path):
+    outputs = {0: NodeOutput(("waiting for node 2",)), 1: NodeOutput(("idle",)), 2: NodeOutput(("KeyError: 'x'",), 1)}
+    awaited = (Awaited(named.ANSWERED, 1, SECOND, 10.0, (("c0", 1),)),)
+    shown = broken(replace(trial(tmp_path, b"", sent("c0", 1, 0.0)), awaited=awaited, outputs=outputs), named.ANSWERED)
+    assert shown.what == "message 1 of client c0 got no answer within 10 s; node 2 exited with code 1 after KeyError: 'x'"
+    assert lines_of(shown)[-2:] == ["node 0: waiting for node 2", "node 2: KeyError: 'x'"]
+
+
+def test_a_message_that_could_not_even_be_sent_has_no_answer(tmp_path):
+    unsent = TrialMessage("c0", 1, 7, "1", silences=[Reply(SECOND, 0, "refused the connection")])
+    awaited = (Awaited(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),)
+    shown = broken(replace(trial(tmp_path, b""), messages=(unsent,), awaited=awaited), named.ANSWERED)
+    assert lines_of(shown)[0] == "no answer: 0.00 s  node 0 refused the connection"
+
+
+def test_printed_critical_sections_decide_whether_one_node_writes_at_a_time(tmp_path):
+    run = trial(tmp_path, GOOD, FIRST, SECOND_ONE)
+    assert grades(replace(run, sections=(Section(10, 20, 0), Section(20, 30, 1))))[named.WRITER] is Grade.KEPT
+    assert grades(replace(run, sections=(Section(10, 20, 0), Section(20, 30, 0))))[named.WRITER] is Grade.UNTRIED
+    assert grades(replace(run, sections=(Section(10, 10, 0), Section(10, 10, 1))))[named.WRITER] is Grade.UNTRIED
+    shown = broken(replace(run, sections=(Section(10, 25, 1), Section(20, 30, 0))), named.WRITER)
+    assert shown.what == "node 0 entered the critical section while node 1 was in it"
+    assert shown.subject == "c0:1"
+    assert lines_of(shown)[:3] == ["enter: 0.000010 s  node 1", "enter: 0.000020 s  node 0", "leave: 0.000025 s  node 1"]
+
+
+def test_nodes_that_never_talk_have_not_shown_that_they_survive_a_failure(tmp_path):
+    faults = (TrialFault("kill", "kill 2", 0),)
+    run = replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), faults=faults, awaited=(Awaited(named.MINORITY, 2, SECOND, 10.0),))
+    assert grades(replace(run, peer_messages=3))[named.MINORITY] is Grade.KEPT
+    assert grades(replace(run, peer_messages=0))[named.MINORITY] is Grade.UNTRIED
+
+
+def test_committed_may_come_before_the_write_but_the_message_has_to_follow(tmp_path):
+    early = (Sight(named.LOSS, "answered before it was in the file", ("c0", 1)),)
+    swapped = trial(tmp_path, block(SECOND_ONE, node=1) + block(FIRST), again(FIRST, 0.05, node=0), SECOND_ONE)
+    by_promise = grades(replace(swapped, sights=early, protocol="text"))
+    assert [by_promise[promise] for promise in (named.LOSS, named.TIME, named.DOUBLE)] == [
+        Grade.KEPT,
+        Grade.UNTRIED,
+        Grade.UNTRIED,
+    ]
+    lost = trial(tmp_path, block(SECOND_ONE, node=1), FIRST, SECOND_ONE)
+    assert grades(replace(lost, sights=early, protocol="text"))[named.LOSS] is Grade.BROKEN

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.errors import Inconclusive
+from votesync_cli.insight.timeline.custom import OVERLAP_RULE, draw_custom_run
 from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline, draw_timeline
 from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_data
 from votesync_cli.insight.timeline.verdict import mark
@@ -14,6 +15,7 @@ from votesync_cli.progress import say, track
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
 from votesync_cli.runs.case import Case
+from votesync_cli.runs.custom import read_custom_run
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording, add_histories
@@ -24,6 +26,8 @@ VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 def votes_to_draw(case: Case) -> Recording:
     """The recording of a case. Raises: Inconclusive if it has no votes."""
     index = case.index_votes()
+    if (custom := read_custom_run(case, index)) is not None:
+        return custom
     recording = index.read_rounds(index.rounds)
     add_histories(recording, case.history_lines())
     if not recording.events:
@@ -39,7 +43,11 @@ def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
 
 def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, choice: DiagramScope = EVERYTHING) -> Timeline:
     """The run as a diagram, with the violations of the verdict marked."""
-    picture = draw_timeline(recording, choice)
+    if recording.custom is None:
+        picture = draw_timeline(recording, choice)
+    else:
+        picture = draw_custom_run(recording, recording.custom, choice)
+        verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # it has marked all overlaps itself
     mark(picture, recording, verdict, case.lines())
     return picture
 

@@ -11,8 +11,10 @@ from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.explain import Explanation
+from votesync_cli.insight.explain_custom import explain_custom
 from votesync_cli.insight.lookup import explain_line, explain_message, explain_round
 from votesync_cli.runs.case import Overrides, open_case
+from votesync_cli.runs.custom import read_custom_run
 from votesync_cli.runs.locate import find_subject
 
 WHAT = re.compile(
@@ -41,6 +43,8 @@ def explain(
     overrides = Overrides(history, votes).checked()
     with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
         index = case.index_votes(earlier=True)
+        if (recording := read_custom_run(case, index)) is not None:
+            return explain_custom(asked, recording, case.lines())
     if asked["round"]:
         return explain_round(what, int(asked["round"]), index, case.lines())
     if asked["session"]:

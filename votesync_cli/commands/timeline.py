@@ -59,8 +59,8 @@ def timeline(
     with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
         recording = votes_to_draw(case)
     rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
-    choice = _choice(recording, rounds, last, clients=clients)
-    if rounds is not None and not any(map(choice.has, recording.traces)):
+    choice = _choice(recording, rounds, last, clients=clients)._replace(newest=last)
+    if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
         raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _spoken_of(recording))
     picture = diagram_of(case, recording, rows, choice)
     if svg is None and html is None and shiviz is None:
@@ -103,8 +103,12 @@ def _choice(recording: Recording, rounds: str | None, last: int | None, *, clien
     return DiagramScope(first, upto, clients)
 
 
+def _round_numbers(recording: Recording) -> list[int]:
+    return list(recording.traces if recording.custom is None else recording.rounds_by_offset.values())
+
+
 def _spoken_of(recording: Recording) -> str:
-    numbers = recording.traces
+    numbers = _round_numbers(recording)
     return f"They cover rounds {min(numbers)} to {max(numbers)}." if numbers else "They contain no rounds."
 
 

@@ -4,16 +4,59 @@ from __future__ import annotations
 
 import os
 import random
+from collections.abc import Mapping
+from typing import Any
 
 from node_runtime import platform
+from node_runtime.protocol.config import Address
+from votesync_cli.commands.up import up
+from votesync_cli.engines.context import open_project, whole_log
 from votesync_cli.engines.local.ports import is_free
 from votesync_cli.lab.cluster import Cluster
+from votesync_cli.project.spec import LINKS, LOOPBACK, node_service
 
 
-def trial_cluster(nodes: int, command: str | None, engine: str | None) -> Cluster:
-    """A temporary cluster whose nodes this process can reach, at addresses that outlast a restart."""
-    if platform.IS_POSIX and engine != "docker":
-        return Cluster(nodes, command)
-    ports = range(20_000, 32_000, 100)  # tried in random order, since clusters start side by side
-    first = next(port for port in random.sample(ports, len(ports)) if all(map(is_free, range(port, port + nodes))))
-    return Cluster(nodes, command and command.replace(os.sep, "/"), engine="docker", publish=first)
+class TemporaryCluster(Cluster):
+    """A cluster whose nodes this process can reach, at addresses that outlast a restart."""
+
+    def __init__(self, nodes: int, command: str | None, engine: str | None) -> None:
+        self.is_local = platform.IS_POSIX and engine != "docker"
+        self._published: dict[int, Address] = {}
+        if self.is_local:
+            super().__init__(nodes, command)
+            return
+        ports = range(20_000, 32_000, 100)  # tried in random order, since clusters start side by side
+        first = next(port for port in random.sample(ports, len(ports)) if all(map(is_free, range(port, port + nodes))))
+        self._published = {node: Address(LOOPBACK, first + node) for node in range(nodes)}
+        super().__init__(nodes, command and command.replace(os.sep, "/"), engine="docker", publish=first)
+
+    @property
+    def peers(self) -> dict[int, Address]:
+        """Where each node accepts clients, even if it has exited."""
+        return self._published or super().peers
+
+    def launch(self) -> None:
+        """Start nodes of your own without waiting for them or sending them anything. Their logs stay if they exit.
+
+        Raises: VotesyncError.
+        """
+        self._options["probe"] = False
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self._guard = self._guarded()
+        try:
+            self._call(up, self._options, wait=False)
+        except BaseException:
+            self._clean()
+            self._release()
+            raise
+
+    def ask_links(self, op: str) -> Mapping[str, Any]:
+        """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
+        with open_project(self._common) as (engine, project):
+            return engine.admin(project, LINKS, {"op": op}, 30.0)
+
+    def printed(self) -> dict[int, list[str]]:
+        """Return the lines that each node has printed. Raises: VotesyncError."""
+        with open_project(self._common) as (engine, project):
+            logs = {node.id: whole_log(engine, project, node_service(node.id)) for node in project.nodes}
+            return {node: [line.decode(errors="replace").rstrip("\r") for line in log] for node, log in logs.items()}

@@ -20,6 +20,7 @@ from votesync_cli.votes.events import Election, Grant, Vote
 from votesync_cli.votes.text import duration, list_text, spelled_out
 
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_written  ★_leads  ✗_trouble  ╎_fault"
+CUSTOM_LEGEND = "•_message,_answer  █_critical_section  ✗_trouble  ╎_fault"  # for nodes that log no votes
 LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn
 LEFT = 18  # columns of the time and the round
 LEAST_TEXT, WIDEST, NARROWEST = 40, 8, 2
@@ -77,9 +78,9 @@ def items(picture: Timeline) -> list[DiagramItem]:
         arrows[arrow.kind, arrow.round].append(arrow)
     entries = [item for mark in picture.marks if (item := _of_mark(mark, arrows, picture)) is not None]
     givers = {(a.round, a.to, a.arrives): a.lane for a in picture.arrows if a.kind in ("grant", "pass")}
-    entries += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start))) for bar in picture.bars]
+    entries += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start)), picture) for bar in picture.bars]
     for band in picture.bands:
-        if band.kind == "paused":
+        if band.kind == "paused" or (band.kind == "down" and not picture.has_votes):
             entries.append(DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
     entries += [
         DiagramItem(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations
@@ -124,7 +125,11 @@ def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], pict
             return item_of(4, "✗" if kind in TROUBLE else "•", text=who + mark.text)
 
 
-def _of_bar(bar: Bar, giver: int | None) -> DiagramItem:
+def _of_bar(bar: Bar, giver: int | None, picture: Timeline) -> DiagramItem:
+    if not picture.has_votes:
+        length = f"is in the critical section for {duration(bar.end - bar.start)}"
+        text = f"{picture.lanes[bar.lane]} {length if bar.sure else 'enters the critical section, and prints no LEAVE'}"
+        return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round)
     text = f"holds {turns_text(bar.turn, bar.upto)} for {'' if bar.sure else 'about '}{duration(bar.end - bar.start)}"
     return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, () if giver is None else (giver,), "•")
 
@@ -145,7 +150,8 @@ class TextDiagram:
     def head(self) -> list[str]:
         """The notes, the legend and the names of the lanes."""
         names = "".join(f"{self._name(lane):^{self._cell}}"[: self._cell] for lane in self._picture.lanes)
-        legend = [line.replace("_", " ") for line in folded(LEGEND, self._width)]
+        signs = LEGEND if self._picture.has_votes else CUSTOM_LEGEND
+        legend = [line.replace("_", " ") for line in folded(signs, self._width)]
         return [*self._picture.notes, *legend, f"{'seconds':>10}  {'round':<6}{names}".rstrip()[: self._width]]
 
     def rows(self) -> Iterator[DiagramRow]:
@@ -164,6 +170,8 @@ class TextDiagram:
         if self._cell > len(lane):
             return lane
         name = lane.partition(" ")[2]
+        if name.startswith(lane[0]):  # client c0
+            return name
         return lane[0] + name if self._cell > 2 or len(name) > 1 else name
 
     def _bare(self, t: int, state: Lanes) -> list[str]:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
 from votesync_cli.jsonlines import json_objects
+from votesync_cli.votes.custom_run import CustomRun
 from votesync_cli.votes.events import Ballot, Event, LogReader, Members, Start
 from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
 
@@ -68,6 +69,7 @@ class Recording:
     traces: dict[int, RoundTrace] = field(default_factory=dict)
     rounds: list[RoundView] = field(default_factory=list)
     members: Sequence[int] = ()  # nodes that count even if they logged nothing
+    custom: CustomRun | None = None  # what there is instead of votes, for nodes that log none
 
     @property
     def nodes(self) -> tuple[int, ...]:
@@ -90,6 +92,8 @@ class Recording:
     @property
     def rounds_by_offset(self) -> dict[int, int]:
         """The numbers of the rounds, by where they begin in the file."""
+        if self.custom is not None:
+            return {round_.start: round_.ordinal for round_ in self.custom.rounds}
         return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
 
     def limited_to(self, rounds: range) -> Recording:

@@ -6,7 +6,7 @@ Each node and each client session has a lane. Messages are not logged, so arrows
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -104,7 +104,10 @@ class Violation(NamedTuple):
 
 @dataclass(slots=True)
 class Timeline:
-    """The diagram. `lanes` are names: `nodes` like `node 0`, then those like `client 7`. `notes` are caveats."""
+    """The diagram. `lanes` are names: `nodes` like `node 0`, then those like `client 7`. `notes` are caveats.
+
+    Without `has_votes`, the nodes are not votesync's own, and the bars are the critical sections that they printed.
+    """
 
     lanes: list[str] = field(default_factory=list)
     nodes: int = 0
@@ -119,6 +122,7 @@ class Timeline:
     notes: list[str] = field(default_factory=list)
     exit_code: int = 0
     view: str = "timeline"
+    has_votes: bool = True
 
     @property
     def end(self) -> int:
@@ -146,11 +150,15 @@ class Timeline:
 
 
 class DiagramScope(NamedTuple):
-    """What to draw: the rounds `first` to `last` and whatever happens meanwhile. `clients` adds lanes for clients."""
+    """What to draw: the rounds `first` to `last` and whatever happens meanwhile. `clients` adds lanes for clients.
+
+    `newest` limits a run without votes to its last rounds.
+    """
 
     first: int | None = None
     last: int | None = None
     clients: bool = False
+    newest: int | None = None
 
     def has(self, index: int) -> bool:
         """Whether this round is drawn."""
@@ -172,6 +180,13 @@ def draw_timeline(recording: Recording, scope: DiagramScope = EVERYTHING) -> Tim
 def live_picture(recording: Recording, traces: Mapping[int, RoundTrace], zero: int, end: int) -> Timeline:
     """Some rounds of a run that goes on, and all that happened between the rounds from `zero` to `end`."""
     return _DiagramBuilder(recording, EVERYTHING, zero, end).draw(traces)
+
+
+def draw_without_votes(recording: Recording, rounds: Collection[int], start: int, end: int) -> Timeline:
+    """Draw the faults between two times, and the clients' messages that are in these rounds or in none."""
+    picture = _DiagramBuilder(recording, DiagramScope(clients=True), start, end).draw({}, rounds)
+    picture.has_votes = False
+    return picture
 
 
 def noticed_bands(picture: Timeline) -> list[Band]:
@@ -217,8 +232,8 @@ class _DiagramBuilder:
         self._out = Timeline(lanes, len(nodes), start)
         self._mark: dict[int, int] = {}  # id of an event -> its mark
 
-    def draw(self, traces: Mapping[int, RoundTrace]) -> Timeline:
-        """Draw everything."""
+    def draw(self, traces: Mapping[int, RoundTrace], rounds: Collection[int] = ()) -> Timeline:
+        """Draw everything. `rounds` are those that no vote log has, and whose messages are drawn too."""
         out = self._out
         inside = [
             event
@@ -240,7 +255,7 @@ class _DiagramBuilder:
                 start, end = max(band.start, self._start), min(band.end, self._end)
                 out.bands.append(band._replace(start=start - self._start, end=end - self._start))
         if len(self._lane) > out.nodes:
-            self._clients(traces)
+            self._clients({*traces, *rounds})
         out.arrows.sort(key=lambda arrow: arrow.t)
         out.bars.sort(key=lambda bar: bar.start)
         return out
@@ -360,11 +375,11 @@ class _DiagramBuilder:
         text = f"node {last.node} was down: it logged nothing until its next start"
         return Band(self._lane[last.node], last.t, until, "down", text)
 
-    def _clients(self, traces: Mapping[int, RoundTrace]) -> None:
+    def _clients(self, rounds: Collection[int]) -> None:
         """Draw what the clients did, and sort all marks by time again."""
         marks, arrows, zero = self._out.marks, self._out.arrows, self._start
         for sent in self._recording.sent.values():
-            if sent.round not in traces if sent.round is not None else not zero <= sent.invoked <= self._end:
+            if sent.round not in rounds if sent.round is not None else not zero <= sent.invoked <= self._end:
                 continue
             lane, node = self._lane[sent.session], -1
             for t, asked in sent.tries:

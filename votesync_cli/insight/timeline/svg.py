@@ -6,7 +6,7 @@ Colours follow the light or dark scheme of the reader, and every kind also has i
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from html import escape
 
 from votesync_cli.insight.timeline.axis import Axis
@@ -74,6 +74,7 @@ _OTHER = ("written", None)
 def svg(picture: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     """Draw it. A page that includes STYLE itself does not need it `styled`."""
     times = [mark.t for mark in picture.marks] + [spell.start for spell in picture.rounds] + [bar.end for bar in picture.bars]
+    times += [] if picture.has_votes else [bar.start for bar in picture.bars]
     axis = Axis(times, [(spell.start, spell.end) for spell in picture.rounds], LEAST, MOST)
     drawing, length = _SvgDiagram(picture, axis), round(LEFT + axis.length + 72)
     height = TOP + LANE * len(picture.lanes) + FOOT
@@ -83,7 +84,7 @@ def svg(picture: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     yield f"<style>{STYLE}</style>\n" if styled else ""
     yield f'<rect class="paper" {size}/>\n'
     yield f'<text class="title" x="16" y="26">{escape(title)}</text>\n'
-    yield from _legend(height, [*_LEGEND, ("client", "message, answer")] if len(picture.lanes) > picture.nodes else _LEGEND)
+    yield from _legend(height, picture)
     yield from drawing.rounds()
     yield from drawing.lanes(length)
     yield from drawing.bands()
@@ -99,16 +100,20 @@ def _described(picture: Timeline) -> str:
     return f"{many}, {len(picture.violations)} violations. " + " ".join(picture.notes)
 
 
-def _legend(height: int, arrows: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _legend(height: int, picture: Timeline) -> Iterator[str]:
     """One row for arrows and one for shapes."""
+    arrows = list(_LEGEND) if picture.has_votes else []
+    if len(picture.lanes) > picture.nodes:
+        arrows.append(("client", "message, answer"))
+    bar = "holds the permission" if picture.has_votes else "in the critical section"
     x, y = 16, height - 38
     for kind, text in arrows:
         yield f'<path class="{kind}" d="M{x} {y}h24"/><text class="soft" x="{x + 29}" y="{y + 4}">{text}</text>\n'
         x += 44 + 7 * len(text)
     yield f'<rect class="hold" x="{x}" y="{y - 5}" width="24" height="10"/>'
-    yield f'<text class="soft" x="{x + 29}" y="{y + 4}">holds the permission</text>\n'
+    yield f'<text class="soft" x="{x + 29}" y="{y + 4}">{bar}</text>\n'
     x, y = 24, height - 16
-    for kind, text in _SHAPES_LEGEND:
+    for kind, text in _SHAPES_LEGEND if picture.has_votes else ():
         yield f'{_shape(kind, x, y)}<text class="soft" x="{x + 12}" y="{y + 4}">{text}</text>\n'
         x += 30 + round(LETTER * len(text))
     yield f'<text class="soft" x="{x}" y="{y + 4}">Busy periods are stretched.</text>\n'
@@ -179,6 +184,8 @@ class _SvgDiagram:
         for bar in self._picture.bars:
             x, end = self._x(bar.start), self._x(bar.end)
             text = f"{self._picture.lanes[bar.lane]} holds the permission: {turns_text(*bar[4:6])} of round {bar.round}"
+            if not self._picture.has_votes:
+                text = f"{self._picture.lanes[bar.lane]} is in the critical section"
             shade = "" if bar.sure else ' opacity=".5"'
             place = f'x="{x:.1f}" y="{self._y(bar.lane) - 7}" width="{max(1.5, end - x):.1f}" height="14"'
             yield f'<rect class="hold" {place}{shade}>'

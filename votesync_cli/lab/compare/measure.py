@@ -7,7 +7,7 @@ from votesync_cli.insight.numbers import evenness, spread
 from votesync_cli.insight.report.clients import OrderReader, clients
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
-from votesync_cli.lab.testbed import trial_cluster
+from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.runs.case import Case, Overrides
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
@@ -20,7 +20,7 @@ def measure(contender: Contender, nodes: int, messages: int, engine: str | None 
 
     Raises: TimedOut if they are not all acknowledged.
     """
-    with trial_cluster(nodes, contender.node, engine) as cluster:
+    with TemporaryCluster(nodes, contender.node, engine) as cluster:
         before = _sent(cluster)
         with cluster.load(nodes, messages) as load:
             pass

@@ -11,6 +11,7 @@ from votesync_cli.lab.grade.card import Card, Played
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
+from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.result import Part, Table
 from votesync_cli.votes.text import duration
 
@@ -51,7 +52,7 @@ class ContenderResult:
     @property
     def card(self) -> Card:
         """The score card of `votesync grade` for these runs."""
-        return Card(self.contender.node, tuple(one for one in self.played if one.findings))
+        return Card(Setup(self.contender.node), tuple(one for one in self.played if one.findings))
 
     @property
     def kept(self) -> str:

@@ -20,8 +20,9 @@ from votesync_cli.lab.compare.contenders import contenders
 from votesync_cli.lab.compare.measure import measure
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import Played
-from votesync_cli.lab.grade.play import play_seeds
+from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.scenarios import SCENARIOS
+from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import template_file
 
@@ -102,11 +103,13 @@ def _played(entrants: Sequence[Contender], names: Sequence[str], engine: str | N
 
 def _play(contender: Contender, name: str, engine: str | None, over: threading.Event) -> Played:
     """The first run of a scenario that breaks a promise, or the last one; without findings where this node cannot play it."""
+    setup = Setup(contender.node, engine)
     played = Played(name, 1, ())
     try:
-        for played in play_seeds(contender.node, name, range(1, SCENARIOS[name].seeds + 1), engine, over):
-            if played.broken:
+        for seed in SCENARIOS[name].seeds_for(setup):
+            if played.broken or over.is_set():
                 break
+            played = play_scenario(setup, name, seed, over)
     except VotesyncError as error:
         say(f"{contender.name} cannot play {name}: {error.message}")
     return played

@@ -5,26 +5,42 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as Xml
 
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import PROMISES, SUITE_NAMES
+from votesync_cli.lab.grade.promises import DOUBLE, MINORITY, PROMISES, SUITE_NAMES, TIME, WRITER
 from votesync_cli.lab.grade.scenarios import SCENARIOS
+from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, Setup
 from votesync_cli.lab.grade.story import FailureStory
-from votesync_cli.result import Part, Quote, Table, plural
+from votesync_cli.result import File, Part, Quote, Table, plural
 from votesync_cli.verify.findings import names as list_of
+
+CONTRACT = "contract"  # the name of the check that precedes the scenarios
+CONTRACT_TITLE = "The node keeps the contract"
+SILENT_NODES = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."
+TEXT_PROTOCOL = "The node speaks the text protocol, so each client stayed with its own node and never sent a message twice."
 
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """One run of a scenario with its findings; `seconds` is how long it took, `is_stuck` whether somebody waited in vain."""
+    """One run of a scenario with its findings.
+
+    `is_stuck`: it had to wait so long that the scenario is not played again. `messages` is how many the clients sent, and
+    `peer_messages` how many the nodes did, if known. `breaches` are those of the contract, and `run` is where it is recorded.
+    """
 
     scenario: str
     seed: int
     findings: tuple[PromiseGrade, ...]
     seconds: float = 0.0
     is_stuck: bool = False
+    messages: int = 0
+    peer_messages: int | None = None
+    breaches: tuple[FailureStory, ...] = ()
+    notes: tuple[str, ...] = ()
+    run: Path | None = None
 
     @property
     def broken(self) -> dict[str, FailureStory]:
@@ -38,92 +54,155 @@ class Played:
 
 @dataclass(frozen=True, slots=True)
 class CardRow:
-    """A promise over all runs: its grade, the runs that exercised it, and those that broke it."""
+    """A promise over all runs: the runs that exercised it, and those that broke it."""
 
     promise: str
-    grade: Grade
     exercised: tuple[Played, ...]
     broken: tuple[Played, ...]
 
     @property
-    def detail(self) -> str:
-        """Where it was kept or broken."""
-        names = dict.fromkeys(played.scenario for played in (self.broken or self.exercised))
-        if self.grade is Grade.BROKEN:
-            return f"by {list_of(list(names))}"
-        return f"in {plural(len(names), 'scenario')}" if names else ""
+    def grade(self) -> Grade:
+        """Broken if one run broke it, and kept only if one exercised it."""
+        if self.broken:
+            return Grade.BROKEN
+        return Grade.KEPT if self.exercised else Grade.UNTRIED
+
+    @property
+    def smallest(self) -> Played:
+        """The run to show: of the simplest scenario that broke the promise, the one with the fewest messages."""
+        order = [CONTRACT, *SCENARIOS]
+        return min(self.broken, key=lambda played: (order.index(played.scenario), played.messages, played.seed))
 
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """The result of `grade`. `node` is the command that was graded; None: votesync's own node."""
+    """The result of `grade`. `breaches` and `notes` are what the contract check has found."""
 
-    node: str | None
+    setup: Setup
     played: tuple[Played, ...]
+    breaches: tuple[FailureStory, ...] = ()
+    notes: tuple[str, ...] = ()
 
     @property
     def rows(self) -> tuple[CardRow, ...]:
         """A row for each promise."""
-        return tuple(self._row(promise) for promise in PROMISES)
+        return tuple(_row(promise, self.played) for promise in PROMISES)
 
-    def _row(self, promise: str) -> CardRow:
-        exercised = tuple(played for played in self.played if played.of(promise).grade is not Grade.UNTRIED)
-        broken = tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN)
-        grade = Grade.BROKEN if broken else Grade.KEPT if exercised else Grade.UNTRIED
-        return CardRow(promise, grade, exercised, broken)
+    @property
+    def contract_breaches(self) -> tuple[FailureStory, ...]:
+        """The breaches that the check has found, or else the first one of a scenario."""
+        return self.breaches or next((played.breaches for played in self.played if played.breaches), ())
+
+    @property
+    def is_unplayable(self) -> bool:
+        """Whether the contract check was all that could be done."""
+        return any(played.scenario == CONTRACT for played in self.played)
+
+    @property
+    def are_nodes_silent(self) -> bool:
+        """Whether the nodes sent each other nothing in any run."""
+        return {played.peer_messages for played in self.played} == {0}
+
+    @property
+    def all_notes(self) -> list[str]:
+        """What else there is to know, each thing once."""
+        notes = [*self.notes, *(note for played in self.played for note in played.notes)]
+        notes += [TEXT_PROTOCOL] if self.setup.protocol == "text" and not self.is_unplayable else []
+        notes += [SILENT_NODES] if self.are_nodes_silent else []
+        return list(dict.fromkeys(notes))
 
     @property
     def exit_code(self) -> int:
-        """0: nothing is broken; 1: something is; 3: nothing was exercised."""
+        """0: nothing is broken; 1: a promise or the contract is; 3: nothing was exercised."""
         grades = {row.grade for row in self.rows}
-        return 1 if Grade.BROKEN in grades else 0 if Grade.KEPT in grades else 3
+        if Grade.BROKEN in grades or self.contract_breaches:
+            return 1
+        return 0 if Grade.KEPT in grades else 3
+
+    # --- for people ---
 
     @property
     def page(self) -> tuple[Part, ...]:
-        """The table, the first counterexample of each broken promise, and the sum."""
-        table = Table(
-            ("promise", "grade", "where"), tuple((PROMISES[row.promise], str(row.grade), row.detail) for row in self.rows)
-        )
-        broken = [part for row in self.rows if row.broken for part in self._shown(row)]
-        return (table, *broken, "", self.sentence)
+        """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the sum."""
+        contract = [part for breach in self.contract_breaches for part in _story_parts(CONTRACT_TITLE, breach)]
+        if self.is_unplayable:
+            return (*contract, "", self.sentence)
+        cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
+        broken = [part for row in self.rows if row.broken for part in self._counterexample(row)]
+        return (Table(("promise", "grade", "where"), cells), *contract, *broken, "", *self.all_notes, self.sentence)
 
-    def _shown(self, row: CardRow) -> Iterator[Part]:
-        """The smallest counterexample: scenarios are played from the simplest on."""
-        first = min(row.broken, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed))
-        shown = first.broken[row.promise]
-        yield f"\n{PROMISES[row.promise]}? No: {shown.what}."
-        yield Quote(shown.lines)
-        yield f"{SCENARIOS[first.scenario].summary} Again: {self.again(first)}"
+    def _detail(self, row: CardRow) -> str:
+        """Say where a promise was kept or broken, or what would exercise it."""
+        names = list(dict.fromkeys(played.scenario for played in (row.broken or row.exercised)))
+        if row.broken and self.setup.repeat > 1:
+            tried = sum(played.scenario in names for played in self.played)
+            return f"by {list_of(names)}, in {len(row.broken)} of {plural(tried, 'run')}"
+        if row.broken:
+            return f"by {list_of(names)}"
+        if names:
+            return f"in {plural(len(names), 'scenario')}"
+        if row.promise == WRITER and self.setup.command is not None:
+            return "needs ENTER and LEAVE lines of two nodes (docs/NODES.md)"
+        if row.promise in (DOUBLE, TIME) and self.setup.protocol == "text":
+            return "the text protocol cannot show it"
+        return "the nodes never talked" if row.promise == MINORITY and self.are_nodes_silent else ""
+
+    def _counterexample(self, row: CardRow) -> Iterator[Part]:
+        played = row.smallest
+        story = played.broken[row.promise]
+        yield from _story_parts(PROMISES[row.promise], story)
+        yield f"Scenario {played.scenario}: {SCENARIOS[played.scenario].summary}"
+        commands = [self.again(played), *_commands_to_look(played, story)]
+        yield "To repeat it:" if len(commands) == 1 else "To repeat it, and to look at the recorded run:"
+        yield from (File(f"  {command}") for command in commands)  # never wrapped, so that they can be pasted
 
     def again(self, played: Played) -> str:
         """The command that repeats one run."""
-        node = "" if self.node is None else f" {shlex.quote(self.node)}"
-        return f"votesync grade{node} --scenario {played.scenario} --seed {played.seed}"
+        setup = self.setup
+        words = ["votesync", "grade", *filter(None, [setup.command])]
+        if played.scenario != CONTRACT:
+            words += ["--scenario", played.scenario, "--seed", str(played.seed)]
+        words += ["--nodes", str(setup.nodes)] if setup.nodes != DEFAULT_NODES else []
+        words += ["--timeout", f"{setup.timeout:g}"] if setup.timeout != DEFAULT_TIMEOUT else []
+        words += ["--repeat", str(setup.repeat)] if setup.repeat > 1 else []
+        words += ["--engine", "docker"] if setup.engine == "docker" else []
+        return shlex.join(words)
 
     @property
     def sentence(self) -> str:
         """The result in one sentence."""
+        name = "votesync's own node" if self.setup.command is None else f"`{self.setup.command}`"
+        if self.is_unplayable:
+            return f"{name} does not keep the contract (docs/NODES.md), so no scenario was played."
         grades = [row.grade for row in self.rows]
-        kept, broken, untried = (grades.count(grade) for grade in (Grade.KEPT, Grade.BROKEN, Grade.UNTRIED))
-        name = "votesync's own node" if self.node is None else f"`{self.node}`"
-        more = f"; {untried} not exercised" if untried else ""
-        runs = plural(len(self.played), "run")
-        return f"{name} keeps {plural(kept, 'promise')} and breaks {broken or 'none'}{more} ({runs})."
+        clauses = [
+            f"{name} keeps {plural(grades.count(Grade.KEPT), 'promise')} and breaks {grades.count(Grade.BROKEN) or 'none'}"
+        ]
+        clauses += [f"{grades.count(Grade.UNTRIED)} not exercised"] if Grade.UNTRIED in grades else []
+        clauses += ["it does not keep the contract"] if self.contract_breaches else []
+        clauses += ["its nodes never exchanged a message"] if self.are_nodes_silent else []
+        return f"{'; '.join(clauses)} ({plural(len(self.played), 'run')})."
+
+    # --- for programs ---
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """A line for each run and promise, then one for each promise, then one for the whole."""
         for played in self.played:
             for finding in played.findings:
-                line = {
-                    "scenario": played.scenario,
-                    "seed": played.seed,
-                    "promise": finding.promise,
-                    "grade": finding.grade.word,
-                }
-                yield line | ({} if finding.shown is None else {"counterexample": finding.shown.to_json()})
+                line = {"scenario": played.scenario, "seed": played.seed, "promise": finding.promise}
+                example = {} if finding.shown is None else {"counterexample": finding.shown.to_json()}
+                yield {**line, "grade": finding.grade.word, **example}
         for row in self.rows:
-            yield {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.word}
-        yield {"node": self.node, "exit_code": self.exit_code, "sentence": self.sentence}
+            run = {"run": str(row.smallest.run)} if row.broken and row.smallest.run is not None else {}
+            yield {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.word, **run}
+        yield {
+            "node": self.setup.command,
+            "protocol": self.setup.protocol,
+            "contract": [breach.to_json() for breach in self.contract_breaches],
+            "notes": self.all_notes,
+            "exit_code": self.exit_code,
+            "sentence": self.sentence,
+        }
 
     def junit(self) -> str:
         """JUnit's XML: a suite for each promise, a test for each scenario; what was not exercised is skipped."""
@@ -132,6 +211,11 @@ class Card:
             suite = Xml.SubElement(root, "testsuite", name=title)
             for name in dict.fromkeys(played.scenario for played in self.played):
                 self._add_case(suite, promise, name)
+        if self.contract_breaches:
+            suite = Xml.SubElement(root, "testsuite", name=CONTRACT_TITLE)
+            for breach in self.contract_breaches:
+                _add_failure(Xml.SubElement(suite, "testcase", classname=CONTRACT, name=breach.what), breach, "")
+        for suite in root:
             for total, path in ("tests", "testcase"), ("failures", "*/failure"), ("skipped", "*/skipped"):
                 suite.set(total, str(len(suite.findall(path))))
         Xml.indent(root)
@@ -139,11 +223,34 @@ class Card:
 
     def _add_case(self, suite: Xml.Element, promise: str, name: str) -> None:
         runs = tuple(played for played in self.played if played.scenario == name)
-        row, seconds = Card(self.node, runs)._row(promise), sum(played.seconds for played in runs)
+        row = _row(promise, runs)
+        seconds = sum(played.seconds for played in runs)
         case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
         if row.broken:
-            shown = row.broken[0].broken[promise]
-            failure = Xml.SubElement(case, "failure", message=shown.what)
-            failure.text = "\n".join([*(f"{kind}: {text}" for kind, text in shown.lines), self.again(row.broken[0])])
+            _add_failure(case, row.smallest.broken[promise], self.again(row.smallest))
         elif not row.exercised:
             Xml.SubElement(case, "skipped", message="not exercised")
+
+
+def _row(promise: str, runs: tuple[Played, ...]) -> CardRow:
+    exercised = tuple(played for played in runs if played.of(promise).grade is not Grade.UNTRIED)
+    return CardRow(promise, exercised, tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN))
+
+
+def _story_parts(title: str, story: FailureStory) -> Iterator[Part]:
+    yield f"\n{title}? No: {story.what.removesuffix('.')}."
+    yield Quote(story.lines)
+    if story.hint:
+        yield f"Hint: {story.hint}"
+
+
+def _commands_to_look(played: Played, story: FailureStory) -> list[str]:
+    if played.run is None or not played.messages:
+        return []
+    commands = ["timeline", *([f"explain {story.subject}"] if story.subject else []), "live"]
+    return [f"votesync {command} --run {played.run.name}" for command in commands]
+
+
+def _add_failure(case: Xml.Element, story: FailureStory, command: str) -> None:
+    failure = Xml.SubElement(case, "failure", message=story.what)
+    failure.text = "\n".join(filter(None, [*(f"{kind}: {text}" for kind, text in story.lines), story.hint, command]))

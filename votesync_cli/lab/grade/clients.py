@@ -5,189 +5,263 @@ votesync's own client (`node_runtime.client`) would hide from the judge what it 
 
 from __future__ import annotations
 
-import contextlib
-import socket
 import threading
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Mapping
 
 from node_runtime.client.history import History, now_mono
+from node_runtime.protocol.blocks import native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
+from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
 from votesync_cli.jsonlines import json_object
+from votesync_cli.lab.grade.connection import TICK, NodeConnection
+from votesync_cli.lab.grade.contract_rules import is_acknowledgement, last_seq_of
 from votesync_cli.lab.grade.reader import FileReader
-from votesync_cli.lab.grade.trial import TrialMessage
-from votesync_cli.verify.findings import text_of
+from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
+from votesync_cli.votes.node_output import printable
 
-TICK = 0.05  # seconds between two looks at the clock while a client waits
-RETRY_AFTER = 0.02  # seconds before it tries again what failed at once
-LONGEST_REPLY = 200  # bytes of an answer that are kept
-MOVE_AFTER = 1.5  # seconds until a client asks another node, if it may
+RETRY_AFTER = 0.02  # seconds before a client tries again what failed at once
+SLEEP_FOR = 0.05  # seconds that it waits after `sleep`
 
 
-class NodeConnection:
-    """A connection to one node, opened when it is needed."""
+class TrialClient(ABC):
+    """One session. Its own node is the first of `nodes`."""
 
-    def __init__(self, address: Address) -> None:
-        self._address = address
-        self._socket: socket.socket | None = None
-        self._rest = b""
-
-    def send(self, data: bytes) -> None:
-        """Send these bytes. Raises: OSError."""
-        if self._socket is None:
-            self._socket = socket.create_connection((self._address.host, self._address.port), timeout=2.0)
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._socket.settimeout(2.0)
-        self._socket.sendall(data)
-
-    def line(self, until: float | None, halt: threading.Event) -> bytes | None:
-        """The next line; None if none comes until a moment (of `time.monotonic`).
-
-        Raises: OSError, also where the node closes the connection.
-        """
-        assert self._socket is not None
-        self._socket.settimeout(TICK)
-        while b"\n" not in self._rest:
-            if halt.is_set() or (until is not None and time.monotonic() > until):
-                return None
-            with contextlib.suppress(TimeoutError):
-                came = self._socket.recv(65536)
-                if not came:
-                    raise ConnectionResetError("the node closed the connection")
-                self._rest += came
-        line, _, self._rest = self._rest.partition(b"\n")
-        return line
-
-    @property
-    def is_open(self) -> bool:
-        """Whether it is connected, as far as this end knows."""
-        return self._socket is not None
-
-    def close(self) -> None:
-        """End it; what still comes is not read."""
-        if self._socket is not None:
-            self._socket.close()
-        self._socket, self._rest = None, b""
-
-
-class TrialClient:
-    """One session. Its own node is the first of `nodes`; if it `moves`, it asks others after `MOVE_AFTER` or an error."""
-
-    def __init__(self, addresses: Mapping[int, Address], history: History, reader: FileReader, *, moves: bool) -> None:
-        self.drafts: list[TrialMessage] = []
-        self.nodes = list(addresses)
-        self._links = {node: NodeConnection(address) for node, address in addresses.items()}
+    def __init__(self, connections: Mapping[int, NodeConnection], history: History, reader: FileReader) -> None:
+        self.messages: list[TrialMessage] = []
+        self.nodes = list(connections)
+        self.wrong_last_seqs: list[WrongLastSeq] = []
+        self._connections = connections
         self._history = history
         self._reader = reader
-        self._moves = moves
-        self._at = 0  # place of the node that answered last
+        self._current = 0  # index of the node that answered last
         self._lock = threading.Lock()
         history.begin(1, None)
 
-    def draft(self, stamp: int, text: str | None = None) -> TrialMessage:
-        """The next message; its text is its number unless one is given."""
-        seq = len(self.drafts) + 1
-        self.drafts.append(TrialMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
-        return self.drafts[-1]
+    def new_message(self, stamp: int, text: str | None = None) -> TrialMessage:
+        """Create the next message; its text is its number unless one is given."""
+        seq = len(self.messages) + 1
+        self.messages.append(TrialMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
+        return self.messages[-1]
 
     def go_home(self) -> None:
         """Ask the own node first again."""
-        self._at = 0
+        self._current = 0
 
-    def deliver(self, draft: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
-        """Send a message until it is answered, `halt` is set, or there is no use in it; whether it was answered.
+    @abstractmethod
+    def connect(self, halt: threading.Event) -> bool:
+        """Try for a moment to reach the own node, and return whether it is there."""
 
-        `only`: by this node.
+    @abstractmethod
+    def deliver(self, message: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
+        """Send a message until it is acknowledged, `halt` is set, or there is no use in it. Return whether it was.
+
+        `only`: send it to this node and no other.
         """
-        moves = self._moves and only is None
-        while not halt.is_set() and not draft.is_over:
-            node = self.nodes[self._at] if only is None else only
-            if self.try_node(node, draft, halt, MOVE_AFTER if moves else None):
+
+    def close_ended_connections(self) -> None:
+        """Close the connections to nodes that have died."""
+        for connection in self._connections.values():
+            connection.close_if_ended()
+
+    def close(self) -> None:
+        """Close the connections and the history."""
+        for connection in self._connections.values():
+            connection.close()
+        for message in self.messages:
+            if message.sent and message.answered is None:
+                self._history.unknown(message.seq, now_mono())
+        self._history.close()
+
+    def _note_sent(self, message: TrialMessage, node: int) -> None:
+        with self._lock:
+            mono = now_mono()
+            if message.sent:
+                self._history.resend(message.seq, message.seq, node, mono)
+            else:
+                self._history.invoke(message.seq, message.time, message.text, node, mono)
+            self._history.barrier()
+            message.sent.append((mono, node))
+
+    def _note_acknowledged(self, message: TrialMessage, node: int) -> None:
+        mono = now_mono()
+        self._reader.check_answer(message)
+        with self._lock:
+            self._history.ok(message.seq, None, None, mono)
+            if message.answered is None:
+                message.answered = mono
+                message.answerer = node
+
+    @staticmethod
+    def _note_reply(message: TrialMessage, node: int, reply: bytes, suffix: str = "") -> None:
+        message.replies.append(Reply(now_mono(), node, printable(reply.decode(errors="backslashreplace")) + suffix))
+
+    @staticmethod
+    def _note_silence(message: TrialMessage, node: int, what: str) -> None:
+        if not any((known.node, known.text) == (node, what) for known in message.silences):
+            message.silences.append(Reply(now_mono(), node, what))
+
+    def _note_connection_error(self, message: TrialMessage, node: int) -> None:
+        was_open = self._connections[node].is_open
+        self._note_silence(message, node, "closed the connection" if was_open else "refused the connection")
+        self._connections[node].close()
+
+
+class JsonClient(TrialClient):
+    """Speaks JSON Lines. With `failover_after`, it asks the next node after an error or so many seconds of silence."""
+
+    def __init__(
+        self, addresses: Mapping[int, Address], history: History, reader: FileReader, failover_after: float | None
+    ) -> None:
+        super().__init__({node: NodeConnection(address) for node, address in addresses.items()}, history, reader)
+        self._failover_after = failover_after
+
+    def connect(self, halt: threading.Event) -> bool:
+        connection = self._connections[self.nodes[0]]
+        try:
+            if not connection.is_open:
+                connection.send(hello_request(self._history.session))
+            reply = connection.read_reply(time.monotonic() + TICK, halt)
+        except OSError:
+            connection.close()
+            return False
+        if reply is not None and last_seq_of(reply) is None:
+            connection.close()  # the first message asks again, and reports the answer
+        return reply is not None
+
+    def deliver(self, message: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
+        silence = self._failover_after if only is None else None
+        while not halt.is_set() and not message.is_rejected:
+            node = self.nodes[self._current] if only is None else only
+            began = time.monotonic()
+            if self.try_node(node, message, halt, silence):
                 return True
-            self._at = (self._at + 1) % len(self.nodes) if moves else self._at
+            if silence is not None:
+                self._current = (self._current + 1) % len(self.nodes)
+                if time.monotonic() - began > silence:
+                    silence *= 1.5  # or a node that is merely slow would never be waited for
             halt.wait(RETRY_AFTER)
         return False
 
     def try_node(
         self,
         node: int,
-        draft: TrialMessage,
+        message: TrialMessage,
         halt: threading.Event,
         silence: float | None = None,
         pause: threading.Event | None = None,
     ) -> bool:
-        """Send a message to a node once; whether it was answered, within `silence` seconds if given.
+        """Send a message to a node once, and return whether it was acknowledged, within `silence` seconds if given.
 
         With `pause`, the second half of the line is sent when that is set.
         """
-        link = self._links[node]
+        connection = self._connections[node]
         until = None if silence is None else time.monotonic() + silence
-        with contextlib.suppress(OSError):  # the node is gone, or has closed the connection: that is no answer
-            if not link.is_open:
-                link.send(hello_request(draft.session))
-                if not self._is_welcome(draft, node, link.line(until, halt)):
-                    link.close()
-                    return False
-            (request,) = append_requests(draft.session, draft.seq, [(draft.time, draft.text)])
-            self._note_sent(draft, node)
-            if pause is None:
-                link.send(request)
-            else:
-                link.send(request[:20])
-                while not pause.wait(TICK) and not halt.is_set():
-                    pass
-                link.send(request[20:])
-            while (line := link.line(until, halt)) is not None:
-                if (outcome := self._heard(draft, node, line)) is not None:
-                    return outcome
-        link.close()
+        try:
+            if connection.is_open or self._greet(node, message, until, halt):
+                self._send(node, message, halt, pause)
+                while (line := connection.read_reply(until, halt)) is not None:
+                    if (outcome := self._judge_reply(message, node, line)) is not None:
+                        return outcome
+        except OSError:
+            self._note_connection_error(message, node)
+        if connection.unread:
+            self._note_reply(message, node, connection.unread, " without a newline")
+        connection.close()
         return False
 
-    def close(self) -> None:
-        """End the connections and the history."""
-        for link in self._links.values():
-            link.close()
-        self._history.close()
+    def _send(self, node: int, message: TrialMessage, halt: threading.Event, pause: threading.Event | None) -> None:
+        (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
+        self._note_sent(message, node)
+        if pause is not None:
+            self._connections[node].send(request[:20])
+            request = request[20:]
+            while not pause.wait(TICK) and not halt.is_set():
+                pass
+        self._connections[node].send(request)
 
-    # --- what is noted ---
+    def _greet(self, node: int, message: TrialMessage, until: float | None, halt: threading.Event) -> bool:
+        """Say `hello`, check `last_seq`, and return whether the node is ready. Raises: OSError."""
+        acknowledged = [earlier for earlier in self.messages if earlier.answered is not None][-1:]
+        at_least = acknowledged[0].seq if acknowledged and not self._reader.missing(acknowledged) else 0
+        self._connections[node].send(hello_request(message.session))
+        line = self._connections[node].read_reply(until, halt)
+        if line is None:
+            self._note_silence(message, node, "did not answer `hello`")
+            return False
+        last_seq = last_seq_of(line)
+        if last_seq is None:
+            self._note_reply(message, node, line, " to `hello`")
+            message.is_rejected = json_object(line).get("retry") is not True
+            return False
+        if last_seq < at_least:
+            self.wrong_last_seqs.append(WrongLastSeq(node, message.session, line, at_least))
+        return True
 
-    def _note_sent(self, draft: TrialMessage, node: int) -> None:
-        with self._lock:
-            mono = now_mono()
-            if draft.sent:
-                self._history.resend(draft.seq, draft.seq, node, mono)
-            else:
-                self._history.invoke(draft.seq, draft.time, draft.text, node, mono)
-            self._history.barrier()
-            draft.sent.append((mono, node))
-
-    def _is_welcome(self, draft: TrialMessage, node: int, line: bytes | None) -> bool:
-        """Whether the node answered `hello`, as votesync's own clients expect it."""
-        reply = json_object(line or b"")
-        if reply.get("ok") is True and isinstance(reply.get("last_seq"), int):
+    def _judge_reply(self, message: TrialMessage, node: int, line: bytes) -> bool | None:
+        """Return True for the acknowledgement, False for another answer, and None for a late one to an earlier message."""
+        reply = json_object(line)
+        if is_acknowledgement(reply, message.session, message.seq):
+            self._note_acknowledged(message, node)
             return True
-        if line is not None:
-            draft.replies.append((now_mono(), node, f"{_shown(line)} to `hello`"))
-            draft.is_over = reply.get("retry") is not True
-        return False
-
-    def _heard(self, draft: TrialMessage, node: int, line: bytes) -> bool | None:
-        """Judge a line: True for the acknowledgement, False for another answer, None if it is about another message."""
-        mono, reply = now_mono(), json_object(line)
-        if reply.get("ok") is True and reply.get("session") == draft.session and isinstance(seq := reply.get("seq"), int):
-            if seq != draft.seq:
-                return None
-            self._reader.check_answer(draft)
-            with self._lock:
-                self._history.ok(seq, None, None, mono)
-                if draft.answered is None:
-                    draft.answered, draft.answerer = mono, node
-            return True
-        draft.replies.append((mono, node, _shown(line)))
-        draft.is_over = reply.get("retry") is not True
+        self._note_reply(message, node, line)
+        if any(is_acknowledgement(reply, message.session, earlier) for earlier in range(1, message.seq)):
+            return None
+        message.is_rejected = reply.get("retry") is not True
         return False
 
 
-def _shown(line: bytes) -> str:
-    return text_of(line[:LONGEST_REPLY])
+class TextClient(TrialClient):
+    """Speaks the original assignment's text protocol, as its client does: with one node, over one connection.
+
+    The protocol has no sequence numbers, so a message whose connection broke is abandoned instead of being sent again.
+    """
+
+    def __init__(self, node: int, address: Address, history: History, reader: FileReader) -> None:
+        self._connection = NodeConnection(address, split_reply)
+        self._awaited: TrialMessage | None = None  # was sent, and its reply has not been read
+        super().__init__({node: self._connection}, history, reader)
+
+    def connect(self, halt: threading.Event) -> bool:
+        try:
+            self._connection.connect()
+        except OSError:
+            return False
+        self._connection.close_if_ended(TICK)  # Docker accepts connections on a published port before the node does
+        return self._connection.is_open
+
+    def deliver(self, message: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
+        (node,) = self.nodes
+        while not halt.is_set() and not message.is_rejected and not message.is_abandoned:
+            try:
+                reply = self._exchange(node, message, halt)
+            except OSError:
+                self._note_connection_error(message, node)
+                message.is_abandoned = self._awaited is message
+                halt.wait(SLEEP_FOR)
+                continue
+            if reply == COMMITTED:
+                self._note_acknowledged(message, node)
+                return True
+            if reply is not None:
+                self._note_reply(message, node, reply)
+                message.is_rejected = reply != SLEEP
+                halt.wait(SLEEP_FOR)
+        return False
+
+    def _exchange(self, node: int, message: TrialMessage, halt: threading.Event) -> bytes | None:
+        """Send a message, unless an earlier phase has, and wait for the reply. Raises: OSError."""
+        if self._awaited is not message:
+            self._connection.close_if_ended()
+            self._connection.connect()
+            self._note_sent(message, node)
+            self._awaited = message
+            self._connection.send(text_request(node, message.time, native_body(message.session, message.time, message.text)))
+        elif not self._connection.is_open:
+            raise ConnectionResetError("the node died between two phases")
+        reply = self._connection.read_reply(None, halt)
+        if reply is not None:
+            self._awaited = None
+        return reply

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from time import time_ns
 
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.lab.grade.clients import TrialClient
+from votesync_cli.lab.grade.clients import JsonClient, TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
 from votesync_cli.lab.grade.trial import TrialMessage
 
-BREATH = 0.005  # seconds between two messages of a client while a fault is being done
+FAULT_PAUSE = 0.005  # seconds between two messages of a client while a fault is being injected
+IDLE_PAUSE = 0.2  # the same while it waits for the nodes on the other side of a cut to answer too
 DECADE = 315_360_000_000_000  # microseconds
+LONGEST_TEXT_MESSAGE = 800  # bytes; the original assignment reads a request with one recv(1024)
 TEXTS = (
     "Olá, coração",
     'she said "no"',
@@ -29,82 +31,146 @@ TEXTS = (
 
 
 class Crowd:
-    """All clients in one phase. `acted` is set when its faults are done, `halt` when nobody is waited for any longer."""
+    """All clients in one phase. `acted` is set when its faults are done, `halt` when nobody is waited for any longer.
+
+    `victims` are the nodes that the faults have taken away from the others. Client i belongs to node i.
+    """
 
     def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
         self.acted = threading.Event()
         self.halt = threading.Event()
-        self.answers = 0  # so far; a few may be missing, as several threads count
+        self.victims: Collection[int] = ()
         self._clients = clients[:1] if phase.manner == "alone" else clients
         self._phase = phase
-        self._others = threading.Event()  # a slow client goes on when all others are done
+        self._answers = [0] * len(self._clients)
+        self._answers_since_fault = [0] * len(self._clients)
+        self._others_done = threading.Event()  # a slow client goes on when all others are done
         self._pool = ThreadPoolExecutor(3 * len(clients))  # twins need two besides their client
-        does = {"again": self._again, "twins": self._twins, "slow": self._slow}.get(phase.manner, self._each)
-        self._running = [self._pool.submit(does, place, client) for place, client in enumerate(self._clients)]
+        manners = {"again": self._send_again, "twins": self._send_twins, "slow": self._send_slowly, "stay": self._stay}
+        behave = manners.get(phase.manner, self._send_each)
+        self._running = [self._pool.submit(behave, index, client) for index, client in enumerate(self._clients)]
+
+    @property
+    def answers(self) -> int:
+        """How many messages were acknowledged so far."""
+        return sum(self._answers)
+
+    @property
+    def do_both_sides_answer(self) -> bool:
+        """Whether the victims and another node have answered since the faults."""
+        answering = set(self._answering_nodes())
+        return bool(self.victims) and answering > set(self.victims)
+
+    def _answering_nodes(self) -> list[int]:
+        under_way = 1 if self._phase.faults and not self._phase.first else 0  # may have been decided before the fault
+        return [node for node, answers in enumerate(self._answers_since_fault) if answers > under_way]
 
     @property
     def is_done(self) -> bool:
         """Whether all clients have all their answers, or nobody waits for them."""
-        if self._phase.manner == "slow" and all(one.done() for one in self._running[1:]):
-            self._others.set()
-        return all(one.done() for one in self._running)
+        if self._phase.manner == "stay":
+            return all(self._answers_since_fault[node] >= self._phase.messages for node in self._answering_nodes())
+        if self._phase.manner == "slow" and all(task.done() for task in self._running[1:]):
+            self._others_done.set()
+        return all(task.done() or self._is_excused(index) for index, task in enumerate(self._running))
 
     def end(self) -> list[TrialMessage]:
-        """Stop the clients; the messages that were not answered.
+        """Stop the clients, and return the messages that lack an answer.
 
         Raises: OSError where a history could not be written.
         """
         self.halt.set()
         try:  # first the clients, who may be about to send one more message from the pool
-            return [draft for one in self._running for draft in one.result()]
+            unanswered = [task.result() for task in self._running]
         finally:
             self._pool.shutdown()
+        return [message for index, message in enumerate(unanswered) if message is not None and not self._is_excused(index)]
 
-    # --- manners: each returns the messages without an answer ---
+    def _is_excused(self, index: int) -> bool:
+        """Whether a client needs no answer: in the text protocol, that of a victim cannot ask another node."""
+        return index in self.victims and not isinstance(self._clients[index], JsonClient)
 
-    def _each(self, place: int, client: TrialClient) -> list[TrialMessage]:
-        """Send messages as long as the faults are being done, and then as many as the phase wants."""
+    def _count_answer(self, index: int) -> None:
+        self._answers[index] += 1
+        self._answers_since_fault[index] += self.acted.is_set()
+
+    def _messages(self, index: int, client: TrialClient) -> Iterator[TrialMessage]:
+        """Yield the messages that earlier phases left without an answer, then new ones."""
+        yield from [message for message in client.messages if message.answered is None and not message.is_abandoned]
+        longest = MAX_MESSAGE if isinstance(client, JsonClient) else LONGEST_TEXT_MESSAGE
+        for number in count():
+            text = TEXTS[number % len(TEXTS)][:longest] if self._phase.manner == "texts" else None
+            yield client.new_message(_time_of(self._phase.manner, index, number), text)
+
+    def _send_to_two_nodes(self, client: TrialClient, message: TrialMessage, second: int) -> bool:
+        tasks = [self._pool.submit(client.deliver, message, self.halt, node) for node in (client.nodes[0], second)]
+        outcomes = [task.result() for task in tasks]
+        return all(outcomes)
+
+    # --- manners: each returns the message that got no answer, if there is one ---
+
+    def _send_each(self, index: int, client: TrialClient) -> TrialMessage | None:
+        """Send messages as long as the faults are being injected, and then as many as the phase wants."""
         left = self._phase.messages
-        contents = _contents(self._phase.manner, place)
-        old = [draft for draft in client.drafts if draft.answered is None]
+        messages = self._messages(index, client)
         while left > 0:
-            left -= self.acted.is_set()
-            draft = old.pop(0) if old else client.draft(*next(contents))
-            if not client.deliver(draft, self.halt):
-                return [draft]
-            self.answers += 1
+            is_after_faults = self.acted.is_set()
+            message = next(messages)
+            if client.deliver(message, self.halt):
+                self._count_answer(index)
+                left -= is_after_faults
+            elif self.halt.is_set() or not message.is_abandoned:
+                return message
             if not self.acted.is_set():
-                self.halt.wait(BREATH)
-        return []
+                self.halt.wait(FAULT_PAUSE)
+        return None
 
-    def _slow(self, place: int, client: TrialClient) -> list[TrialMessage]:
-        if place:
-            return self._each(place, client)
-        draft = client.draft(time_ns() // 1000)
-        return [] if client.try_node(client.nodes[0], draft, self.halt, pause=self._others) else [draft]
+    def _stay(self, index: int, client: TrialClient) -> None:
+        """Keep sending to the own node. Two writers can only meet once both sides answer, so only then is there a hurry.
 
-    def _again(self, place: int, client: TrialClient) -> list[TrialMessage]:
+        Then the others send each message to a victim as well: if they print no critical sections, a duplicate shows the split.
+        """
+        for message in self._messages(index, client):
+            is_busy = self.do_both_sides_answer
+            if is_busy and index not in self.victims and isinstance(client, JsonClient):
+                is_answered = self._send_to_two_nodes(client, message, min(self.victims))
+            else:
+                is_answered = client.deliver(message, self.halt, only=client.nodes[0])
+            if is_answered:
+                self._count_answer(index)
+            if message.is_rejected or self.halt.wait(0 if is_busy or not self.acted.is_set() else IDLE_PAUSE):
+                return
+
+    def _send_slowly(self, index: int, client: TrialClient) -> TrialMessage | None:
+        if index > 0 or not isinstance(client, JsonClient):
+            return self._send_each(index, client)
+        message = client.new_message(time_ns() // 1000)
+        return None if client.try_node(client.nodes[0], message, self.halt, pause=self._others_done) else message
+
+    def _send_again(self, index: int, client: TrialClient) -> TrialMessage | None:
         """Send what was answered once more, to the own node and to the next one."""
-        for draft in [draft for draft in client.drafts if draft.answered is not None]:
+        for message in [message for message in client.messages if message.answered is not None]:
             for node in client.nodes[:2]:
-                if not client.deliver(draft, self.halt, only=node):
-                    return [draft]
-                self.answers += 1
-        return []
+                if not client.deliver(message, self.halt, only=node):
+                    return message
+                self._count_answer(index)
+        return None
 
-    def _twins(self, place: int, client: TrialClient) -> list[TrialMessage]:
+    def _send_twins(self, index: int, client: TrialClient) -> TrialMessage | None:
         for _ in range(self._phase.messages):
-            draft = client.draft(time_ns() // 1000)
-            both = [self._pool.submit(client.deliver, draft, self.halt, node) for node in client.nodes[:2]]
-            if not all(one.result() for one in both):
-                return [draft]
-            self.answers += 1
-        return []
+            message = client.new_message(time_ns() // 1000)
+            if not self._send_to_two_nodes(client, message, client.nodes[1]):
+                return message
+            self._count_answer(index)
+        return None
 
 
-def _contents(manner: str, place: int) -> Iterator[tuple[int, str | None]]:
-    """The times and the texts that a client gives its messages; None: their numbers."""
-    for number in count():
-        skew = DECADE * (place - 1) * (-1 if number % 3 == 2 else 1) if manner == "skewed" else 0
-        stamp = 1 if manner == "ties" else time_ns() // 1000 + skew
-        yield stamp, TEXTS[number % len(TEXTS)] if manner == "texts" else None
+def _time_of(manner: str, index: int, number: int) -> int:
+    """Return the time that client `index` gives its message `number`."""
+    now = time_ns() // 1000
+    if manner == "ties":
+        return 1
+    if manner == "skewed":
+        direction = -1 if number % 3 == 2 else 1
+        return now + DECADE * (index % 3 - 1) * direction
+    return now

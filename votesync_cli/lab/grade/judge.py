@@ -7,13 +7,15 @@ nothing can be written twice.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.story import FailureStory, concerned, session_of, story
-from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.lab.grade.story import FailureStory, concerned, expected_answer, session_of, tell_overlap, tell_story
+from votesync_cli.lab.grade.trial import Awaited, Trial, TrialMessage
 from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.votes.node_output import describe_failure, quote_output
+from votesync_cli.votes.sections import find_overlaps
 
 
 class Grade(StrEnum):
@@ -44,10 +46,18 @@ def judge(trial: Trial) -> tuple[PromiseGrade, ...]:
 
 
 def _judge(trial: Trial, promise: str) -> PromiseGrade:
+    if not _can_express(trial, promise):
+        return PromiseGrade(promise, Grade.UNTRIED)
     broken = next(_violations(trial, promise), None)
     if broken is not None:
         return PromiseGrade(promise, Grade.BROKEN, broken)
     return PromiseGrade(promise, Grade.KEPT if _is_exercised(trial, promise) else Grade.UNTRIED)
+
+
+def _can_express(trial: Trial, promise: str) -> bool:
+    """In the text protocol, `committed` may only mean "accepted", and then says nothing about the order in the file."""
+    answers_early = any(sight.promise == named.LOSS for sight in trial.sights)
+    return not (trial.protocol == "text" and promise == named.TIME and answers_early)
 
 
 # --- broken ---
@@ -56,41 +66,62 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
 def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
     """What breaks the promise, the clearest first."""
     if promise == named.ANSWERED and trial.problem:
-        yield FailureStory(trial.problem, tuple(("log", line) for line in trial.log))
-    yield from _unanswered(trial, promise)
-    yield from _strange(trial, promise)
+        yield FailureStory(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)))
+    if promise == named.WRITER and (overlaps := find_overlaps(trial.sections)):
+        yield tell_overlap(trial, overlaps[0], len(overlaps))
+    for awaited in trial.awaited:
+        if awaited.proves == promise:
+            yield from _unanswered(trial, awaited)
+    yield from _foreign_blocks(trial, promise)
     for verdict in _verdicts(trial, promise):
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
-            yield story(trial, verdict.counterexample.what, concerned(trial, places), places)
+            what = verdict.counterexample.what
+            yield tell_story(trial, what, concerned(trial, places), places, expected=named.EXPECTED[promise])
     for sight in trial.sights:
-        if sight.promise == promise:
+        if sight.promise == promise and not (trial.protocol == "text" and promise == named.LOSS):
             messages = [message for message in trial.messages if (message.session, message.seq) == sight.message]
-            yield story(trial, sight.what, messages)
+            yield tell_story(trial, sight.what, messages, expected=named.EXPECTED[promise])
 
 
-def _unanswered(trial: Trial, promise: str) -> Iterator[FailureStory]:
-    for awaited in trial.awaited:
-        late = [message for message in trial.messages if (message.session, message.seq) in awaited.late]
-        if awaited.proves == promise and late:
-            first = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
-            became = "was not acknowledged" if first.replies else f"got no answer within {awaited.patience:.0f} s"
-            if first.answered is not None:
-                became = f"was answered, but not written within {awaited.patience:.0f} s"
-            what = f"message {first.seq} of client {first.session} {became}"
-            yield story(trial, what, [first], until=awaited.until)
+def _unanswered(trial: Trial, awaited: Awaited) -> Iterator[FailureStory]:
+    late = [message for message in trial.messages if (message.session, message.seq) in awaited.late]
+    if not late:
+        return
+    message = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
+    what = f"message {message.seq} of client {message.session} {_describe_fate(trial, message, awaited.patience)}"
+    is_unwritten = message.answered is not None and not _is_written(trial, message)
+    expected = named.EXPECTED[named.LOSS] if is_unwritten else expected_answer(trial, message)
+    story = tell_story(trial, what, [message], expected=expected, until=awaited.until)
+    is_silent = not message.is_rejected and not describe_failure(trial.outputs, ())
+    yield replace(story, hint=named.WAITING_HINTS[awaited.proves]) if is_silent else story
 
 
-def _strange(trial: Trial, promise: str) -> Iterator[FailureStory]:
+def _is_written(trial: Trial, message: TrialMessage) -> bool:
+    return any(place.text.endswith(message.line) for place in trial.blocks)
+
+
+def _describe_fate(trial: Trial, message: TrialMessage, seconds: float) -> str:
+    if message.answered is not None and not _is_written(trial, message):
+        return f"was answered, but not written within {seconds:.0f} s"
+    if message.replies:
+        return "was not acknowledged"
+    again = " when it was sent again" if message.answered is not None else ""
+    return f"got no answer within {seconds:.0f} s{again}"
+
+
+def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureStory]:
     """Blocks of another form, and of clients that do not exist. `verify` does not judge them: it cannot know all clients."""
     sessions = {message.session for message in trial.messages}
-    for place in trial.blocks:
+    for place in trial.blocks if promise in (named.ORDER, named.INVENTED) else ():
         session = session_of(place)
+        what = ""
         if promise == named.ORDER and not session:
-            form = "client <session> time: <time> - message: <text>"
-            yield story(trial, f"line {place.line + 1} of the file does not have the form `{form}`", (), (place,))
+            what = "does not have the form `client <session> time: <time> - message: <text>`"
         if promise == named.INVENTED and session and session not in sessions:
-            yield story(trial, f"line {place.line + 1} of the file names client {session}, which does not exist", (), (place,))
+            what = f"names client {session}, which does not exist"
+        if what:
+            yield tell_story(trial, f"line {place.line + 1} of the file {what}", (), (place,), expected=named.EXPECTED[promise])
 
 
 def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
@@ -105,19 +136,23 @@ def _is_exercised(trial: Trial, promise: str) -> bool:
     """Whether the run could have broken the promise."""
     if promise == named.PREFIX:
         return trial.looks > 1
+    if promise == named.WRITER and trial.sections:  # sections that take no time on the node's clock can never overlap
+        return len({section.node for section in trial.sections if section.end > section.start}) > 1
     if promise in named.RULES:  # `verify` had all that it needs for the promise's first rule, and something to find
         verdict = next(_verdicts(trial, promise), None)
         return verdict is not None and verdict.status is Status.PASS and _has_occasion(trial, promise)
+    if promise == named.MINORITY and trial.peer_messages == 0:
+        return False  # nodes that never talk do not notice that one of them has failed
     if promise in (named.MINORITY, named.RECOVERY) and not any(fault.hit for fault in trial.faults):
         return False
-    return any(awaited.proves == promise and awaited.messages for awaited in trial.awaited)
+    return any(awaited.proves == promise and awaited.messages and not awaited.late for awaited in trial.awaited)
 
 
 def _has_occasion(trial: Trial, promise: str) -> bool:
     answers = [(message.session, message.answered) for message in trial.messages if message.answered is not None]
     match promise:
         case named.DOUBLE:
-            return any(len(message.sent) > 1 for message in trial.messages)
+            return trial.protocol == "json" and any(len(message.sent) > 1 for message in trial.messages)
         case named.TIME:  # a client sent a message after another client had got an answer
             return any(at < message.began and other != message.session for other, at in answers for message in trial.messages)
         case named.ORDER | named.WRITER:

@@ -31,3 +31,23 @@ RULES = {
     TIME: ("real-time",),
     WRITER: ("one-writer",),
 }
+
+# What a counterexample should have shown instead.
+EXPECTED = {
+    LOSS: "the message is in the file when it is acknowledged, and stays there",
+    DOUBLE: "the message is in the file once, however often it is sent",
+    INVENTED: "each block has a message exactly as it was sent, under the ID of a node that it was sent to",
+    ORDER: "whole blocks, sorted by time, and a separator after each round",
+    TIME: "a message that was acknowledged comes before all that were sent afterwards",
+    WRITER: "one permission to write at a time",
+    PREFIX: "what is in the file never changes",
+}
+
+# What to look for if a message gets no answer, and no node has printed an error.
+_SLOW = "If they only need more time, use --timeout."
+WAITING_HINTS = {
+    ANSWERED: f"The nodes may be waiting for each other, or for a message that was lost. {_SLOW}",
+    MINORITY: f"The other nodes may be waiting for the one that has failed. {_SLOW}",
+    CLOCKS: f"The nodes may be waiting for the time of a message to come. {_SLOW}",
+    RECOVERY: f"The nodes may be waiting for something that the fault has lost, such as a connection or a lock. {_SLOW}",
+}

@@ -29,8 +29,8 @@ class FileReader:
 
     def missing(self, messages: Iterable[TrialMessage]) -> list[TrialMessage]:
         """Those of these messages that are not in the file."""
-        held = self.read()
-        return [message for message in messages if f"{message.line}\n".encode() not in held]
+        whole_lines = set(self.read().split(b"\n")[:-1])
+        return [message for message in messages if message.line.lstrip("\n").encode() not in whole_lines]
 
     def check_answer(self, message: TrialMessage) -> None:
         """Look for a message that has been answered right now: it has to be there already."""

@@ -1,7 +1,7 @@
 """The scenarios of `votesync grade`, from calm to cruel. Pure data.
 
-The faults are in the words of the command line. `$one`, `$two` and `$three` stand for nodes: each seed gives them to others,
-so that over three seeds every one of three nodes is the victim once, whichever of them leads.
+The faults are in the words of the command line. `$one` and `$two` stand for two nodes, `$others` for all but `$one`, and
+`$each` for all nodes, each on its own. Every node is `$one` in one seed, whichever of them leads.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from string import Template
 
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
+from votesync_cli.lab.grade.setup import Setup
 
-SEATS = ("one", "two", "three")
 LEVELS = ("calm", "rough", "cruel")
 
 
@@ -21,7 +21,7 @@ class Phase:
     """Every client sends `messages`, one after the other; as soon as some are answered, `faults` are done.
 
     `proves` is the promise that is kept if all are answered; "" where nobody has to answer. `manner` is how the clients
-    behave, one of `MANNERS`. `first`: the faults are done before anything is sent.
+    behave, one of `MANNERS`. `first`: the faults are done before anything is sent. `stalls`: the disk is slow for a while.
     """
 
     faults: tuple[str, ...] = ()
@@ -29,6 +29,7 @@ class Phase:
     messages: int = 6
     manner: str = "plain"
     first: bool = False
+    stalls: bool = False
 
 
 MANNERS = {
@@ -40,40 +41,66 @@ MANNERS = {
     "slow": "one client sends half a line, and the rest of it only when all others have their answers",
     "again": "each client sends once more what was answered already, to its own node and to the next one",
     "twins": "each message is sent to two nodes at once",
+    "stay": "each client keeps sending to its own node, for as long as the timeout; once both sides of a cut answer, to both",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """`summary` is what happens, in one sentence. `seeds` is how many there are to try."""
+    """`summary` is what happens, in one sentence. `seeds` is how many there are to try.
+
+    `needs_json`: it is about sequence numbers or lines, which the text protocol does not have.
+    """
 
     level: str
     summary: str
     phases: tuple[Phase, ...]
     seeds: int = 3
+    needs_json: bool = False
 
-    def seated(self, seed: int) -> tuple[Phase, ...]:
-        """The phases with the numbers of the nodes that are the victims of this seed."""
-        seats = {seat: (seed - 1 + place) % len(SEATS) for place, seat in enumerate(SEATS)}
-        seated_faults = (tuple(Template(fault).substitute(seats) for fault in phase.faults) for phase in self.phases)
-        return tuple(replace(phase, faults=faults) for phase, faults in zip(self.phases, seated_faults, strict=True))
+    def seeds_for(self, setup: Setup) -> range:
+        """Return the seeds to play. If a node is the victim, there is one for each node."""
+        has_victim = any("$" in fault for phase in self.phases for fault in phase.faults)
+        return range(1, (setup.nodes if has_victim else self.seeds) + 1)
+
+    def is_playable(self, setup: Setup) -> bool:
+        """Whether the node's protocol can express what the scenario is about."""
+        return setup.protocol == "json" or not self.needs_json
+
+    def phases_for(self, seed: int, setup: Setup) -> tuple[Phase, ...]:
+        """Return the phases that the node's protocol can express, with the victims of this seed."""
+        nodes = [str((seed - 1 + offset) % setup.nodes) for offset in range(setup.nodes)]
+        names = {"one": nodes[0], "two": nodes[1], "others": ",".join(nodes[1:]), "each": "/".join(nodes)}
+        return tuple(
+            replace(phase, faults=tuple(Template(fault).substitute(names) for fault in phase.faults))
+            for phase in self.phases
+            if setup.protocol == "json" or phase.manner != "again"
+        )
 
 
 WELL = Phase(("heal", "start all"), proves=RECOVERY, first=True)
+# Gives a lock time to split, and then gives both halves work to do.
+SPLIT = Phase(proves="", messages=60, manner="stay")
 
 SCENARIOS = {
     "one-client": Scenario("calm", "One client sends to one node.", (Phase(manner="alone"),)),
-    "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15),)),
+    "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),)),
     "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, manner="texts"),), 1),
-    "slow-client": Scenario("calm", "One client stops in the middle of a line, and the others go on.", (Phase(manner="slow"),)),
+    "slow-client": Scenario(
+        "calm", "One client stops in the middle of a line, and the others go on.", (Phase(manner="slow"),), needs_json=True
+    ),
     "equal-times": Scenario(
         "calm",
         "All messages have the same time, and the links are slow, so that all nodes want to write at once.",
         (Phase(("delay all 40ms",), manner="ties", first=True),),
     ),
     "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, manner="skewed"),)),
-    "retry": Scenario("rough", "Clients send again what is in the file already.", (Phase(), Phase(manner="again"))),
-    "twins": Scenario("rough", "Each message comes to two nodes at once.", (Phase(manner="twins", messages=40),)),
+    "retry": Scenario(
+        "rough", "Clients send again what is in the file already.", (Phase(), Phase(manner="again")), needs_json=True
+    ),
+    "twins": Scenario(
+        "rough", "Each message comes to two nodes at once.", (Phase(manner="twins", messages=40, stalls=True),), needs_json=True
+    ),
     "late-node": Scenario(
         "rough",
         "A node starts later than the others.",
@@ -106,18 +133,24 @@ SCENARIOS = {
     ),
     "minority-cut": Scenario(
         "cruel",
-        "A node is cut off from the others, and comes back.",
-        (Phase(("partition $one/$two,$three",), proves=MINORITY), WELL),
+        "A node is cut off from the others and comes back, once while they work and once while they are idle.",
+        (
+            Phase(("partition $one/$others",), proves=MINORITY),
+            SPLIT,
+            WELL,
+            replace(SPLIT, faults=("partition $one/$others",), first=True),
+            WELL,
+        ),
     ),
     "majority-cut": Scenario(
         "cruel",
         "Every node is cut off from every other.",
-        (Phase(("partition $one/$two/$three",), proves=""), WELL),
+        (replace(SPLIT, faults=("partition $each",)), WELL),
     ),
     "one-way": Scenario(
         "cruel",
         "A node hears another one, but is not heard by it.",
-        (Phase(("cut $one:$two",), proves=MINORITY), WELL),
+        (Phase(("cut $one:$two",), proves=MINORITY), SPLIT, WELL),
     ),
     "loss": Scenario("cruel", "One in five messages between the nodes is lost.", (Phase(("drop all 20%",), first=True), WELL)),
     "duplicates": Scenario("cruel", "Half of what the nodes say comes twice.", (Phase(("dup all 50%",), first=True), WELL)),

@@ -4,86 +4,219 @@ from __future__ import annotations
 
 import contextlib
 import re
+import signal
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from node_runtime.protocol.config import Address
-from votesync_cli.lab.cluster import Cluster
+from votesync_cli.engines.polling import ticks
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.progress import say
+from votesync_cli.votes.node_output import NodeOutput
+
+LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
+TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
+STALL = 0.02  # seconds for which opening the shared file takes longer
+REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can listen again at once."
 
 _BLOCK = re.compile(rb"^Container (\d+) $", re.MULTILINE)
-_ACTIONS = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
+_REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
+
+
+class Disturbance(NamedTuple):
+    """What was done to the cluster ("" if it had no effect), and the nodes that it took away from the others."""
+
+    text: str
+    victims: tuple[int, ...] = ()
 
 
 class TrialCluster:
-    """A running cluster. `seed` makes the random choices of its links repeatable."""
+    """A cluster for one run, started by the constructor. `seed` makes the random choices of its links repeatable.
 
-    def __init__(self, cluster: Cluster, seed: int) -> None:
-        self.output: Path = cluster.output
-        self.cluster = cluster
+    Raises: VotesyncError.
+    """
+
+    def __init__(self, setup: Setup, seed: int = 1) -> None:
+        self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
+        self.has_waited_for_ports = False
+        self._has_links = setup.command is not None
         self._seed = seed
-        self._pids: Sequence[int] = ()
-        self.addresses: Mapping[int, Address] = cluster.peers
-        self._nodes()
+        self._pids: dict[int, int] = {}
+        self._killed: set[int] = set()
+        self._exit_codes: dict[int, int] = {}
+        if self._has_links:
+            self.cluster.launch()
+        else:
+            self.cluster.up()
+        self.output: Path = self.cluster.output
+        self.addresses: Mapping[int, Address] = self.cluster.peers
 
-    def do(self, words: str) -> str:
-        """Do something to the cluster, in the words of the command line; what was done, or "" if it had no effect.
+    def await_links(self) -> None:
+        """Wait until every node that listens for its peers can be reached through the links. Raises: EnvironmentFault."""
+        for _ in ticks(LINKS_LIMIT, 0.05):
+            with contextlib.suppress(CommandFailed):  # the service is still starting
+                if not self._has_links or self.cluster.ask_links("open")["ok"]:
+                    return
+        raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
+
+    def do(self, words: str) -> Disturbance:
+        """Do something to the cluster, in the words of the command line.
 
         Raises: VotesyncError.
         """
         verb, *rest = words.split()
-        if verb in _ACTIONS:
+        if verb in _REQUIRED_STATE:
             return self._act(verb, rest[0])
         if verb == "fill-disk":
-            return self._fill_disk(int(rest[0]))
-        done = self.cluster.heal() if verb == "heal" else self.cluster.fault(words, seed=self._seed)
-        return done.text if done.applied else ""
+            return Disturbance(self._fill_disk(int(rest[0])))
+        try:
+            done = self.cluster.heal() if verb == "heal" else self.cluster.fault(words, seed=self._seed)
+        except CommandFailed:
+            if any(row["state"] == "running" for row in self._nodes()):
+                raise
+            return Disturbance("")  # all nodes have crashed, which the missing answers will show
+        return Disturbance(done.text if done.applied else "", _cut_off(verb, rest))
 
-    def talk(self) -> int:
-        """How many messages the nodes have sent each other; it never stands still where nobody counts them."""
-        nodes = self.cluster.status()
-        return sum(int(node["sent"]) for node in nodes) if all("sent" in node for node in nodes) else time.monotonic_ns()
+    def peer_messages(self) -> int | None:
+        """Count the messages that the nodes have sent each other; None for votesync's own, which have no links to ask."""
+        if not self._has_links:
+            return None
+        return sum(int(link["messages"]) for link in self.cluster.ask_links("traffic")["links"])
+
+    def exit_codes(self) -> Mapping[int, int]:
+        """Return the exit codes of the nodes that have ended by themselves so far."""
+        self._nodes()
+        return self._exit_codes
+
+    def outputs(self) -> dict[int, NodeOutput]:
+        """Return what each node has printed so far."""
+        codes = self.exit_codes()
+        return {node: NodeOutput(tuple(lines), codes.get(node)) for node, lines in self.cluster.printed().items()}
+
+    def unexpected_ports(self, node: int) -> list[int]:
+        """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
+        from votesync_cli.engines.local.listening import unexpected_ports  # the local engine does not exist on Windows
+
+        return unexpected_ports(self._pids[node]) if node in self._pids else []
 
     def lag(self) -> float:
         """How many seconds the running nodes have waited for a processor until now; 0 if the system does not tell."""
         waited = 0
-        for pid in self._pids:
-            for task in Path(f"/proc/{pid}/task").glob("*/schedstat"):
-                with contextlib.suppress(OSError):  # a thread that has just ended
-                    waited += int(task.read_text("ascii").split()[1])
+        for pid in self._pids.values():
+            with contextlib.suppress(OSError):  # a process that has just ended
+                waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
         return waited / 1e9
 
-    def _act(self, verb: str, which: str) -> str:
+    def stall_file(self) -> None:
+        """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
+
+        A critical section takes microseconds, so two nodes that may both enter it rarely meet there by chance. This holds the
+        first one inside until the second has come. It uses a lease (Linux), and does nothing while a node has the file open.
+        """
+        if sys.platform != "linux" or not self._has_links:
+            return
+        import fcntl
+
+        with contextlib.suppress(OSError), self.output.open("rb") as file:
+            fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO, which would end this process
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            try:
+                time.sleep(STALL)
+            finally:
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
+
+    def _act(self, verb: str, which: str) -> Disturbance:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
-        meant = list(self.addresses) if which == "all" else [self._writer() if which == "writer" else int(which)]
-        nodes = [row["id"] for row in self._nodes() if row["state"] == _ACTIONS[verb] and row["id"] in meant]
-        if nodes:
+        meant = self._select(which)
+        nodes = self._in_state(_REQUIRED_STATE[verb], meant)
+        if not nodes:
+            return Disturbance("", tuple(meant))
+        if verb == "start":
+            self._start(nodes)
+        else:
+            self._signal(verb, nodes)
+        self._nodes()
+        return Disturbance(f"{verb} {' '.join(map(str, nodes))}", tuple(meant))
+
+    def _signal(self, verb: str, nodes: Sequence[int]) -> None:
+        try:
             getattr(self.cluster, verb)(*nodes)
-            self._nodes()
-        return f"{verb} {' '.join(map(str, nodes))}" if nodes else ""
+        except CommandFailed:
+            if self._in_state(_REQUIRED_STATE[verb], nodes):
+                raise
+            # Otherwise a node has crashed at the same moment.
+        if verb == "kill":
+            self._killed.update(nodes)
+
+    def _start(self, nodes: Sequence[int]) -> None:
+        """Start nodes again. Without SO_REUSEADDR, their ports are blocked by their own old connections for a while."""
+        deadline = time.monotonic() + TIME_WAIT_LIMIT
+        for attempt, _ in enumerate(ticks(TIME_WAIT_LIMIT + 1, 1.0)):
+            try:
+                self.cluster.start(*self._in_state("exited", nodes) or nodes)
+                break
+            except EnvironmentFault:
+                if not (self._has_links and self.cluster.is_local) or time.monotonic() > deadline:
+                    raise
+            if attempt == 1:
+                self.has_waited_for_ports = True
+                say(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
+        self._killed.difference_update(nodes)
+
+    def _select(self, which: str) -> list[int]:
+        if which == "all":
+            return list(self.addresses)
+        return [self._writer() if which == "writer" else int(which)]
+
+    def _in_state(self, state: str, nodes: Sequence[int]) -> list[int]:
+        return [row["id"] for row in self._nodes() if row["state"] == state and row["id"] in nodes]
 
     def _nodes(self) -> Sequence[Mapping[str, Any]]:
-        """The nodes as they are now."""
+        """Return the nodes as they are now, and remember their processes and exit codes."""
         nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
-        self._pids = [row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"]
+        self._pids = {row["id"]: row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"}
+        for row in nodes:
+            if row["state"] == "exited" and row["exit_code"] is not None and row["id"] not in self._killed:
+                self._exit_codes[row["id"]] = row["exit_code"]
         return nodes
 
     def _writer(self) -> int:
         """The node that wrote last."""
-        writers: Sequence[bytes] = _BLOCK.findall(self.output.read_bytes()) if self.output.exists() else ()
-        return int(writers[-1]) if writers else 0
+        headers: Sequence[bytes] = _BLOCK.findall(self.output.read_bytes()) if self.output.exists() else ()
+        writers = [int(node) for node in headers if int(node) in self.addresses]
+        return writers[-1] if writers else 0
 
     def _fill_disk(self, room: int) -> str:
         """Let no node write further than `room` bytes behind the end of the shared file, as on a disk that is full then."""
+        self._nodes()
         if sys.platform != "linux" or not self._pids:
             return ""
         import resource
 
         size = self.output.stat().st_size if self.output.exists() else 0
-        for pid in self._pids:
+        for pid in self._pids.values():
             with contextlib.suppress(ProcessLookupError):
-                _, most = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + room, most))
+                _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
+                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + room, hard_limit))
         return f"the disk is full {room} bytes behind the end of the file"
+
+
+def _waiting_time(schedstat: Path) -> int:
+    """Return the nanoseconds for which a thread has waited for a processor; 0 if it has just ended."""
+    try:
+        return int(schedstat.read_text("ascii").split()[1])
+    except (OSError, IndexError):
+        return 0
+
+
+def _cut_off(verb: str, arguments: Iterable[str]) -> tuple[int, ...]:
+    """Return the first side of a partition, or both ends of a cut link."""
+    if verb not in ("partition", "cut"):
+        return ()
+    first_side = "".join(arguments).partition("/")[0]
+    return tuple(int(node) for node in re.findall(r"\d+", first_side))

@@ -2,13 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 from node_runtime.protocol.blocks import native_body
+from votesync_cli.lab.grade.setup import Protocol
 from votesync_cli.verify.findings import place_of
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
+from votesync_cli.votes.node_output import NodeOutput
+from votesync_cli.votes.sections import Section
+
+
+class Reply(NamedTuple):
+    """What a node did instead of acknowledging a message."""
+
+    moment: int
+    node: int
+    text: str
+
+
+class WrongLastSeq(NamedTuple):
+    """A `reply` to `hello` whose `last_seq` is not the `expected` number."""
+
+    node: int
+    session: str
+    reply: bytes
+    expected: int
 
 
 @dataclass(slots=True)
@@ -16,7 +38,7 @@ class TrialMessage:
     """A message and all that its client did about it.
 
     `sent` has a moment and a node for each time that it was sent. `answered`: when a node first said that it is in the file,
-    and `answerer`, which one. `replies` are the answers that were something else, as (moment, node, what came).
+    and `answerer`, which one. `replies` are the other answers, and `silences` the attempts that ended without any.
     """
 
     session: str
@@ -26,8 +48,10 @@ class TrialMessage:
     sent: list[tuple[int, int]] = field(default_factory=list)
     answered: int | None = None
     answerer: int | None = None
-    replies: list[tuple[int, int, str]] = field(default_factory=list)
-    is_over: bool = False  # it got an answer after which there is no use in sending it again
+    replies: list[Reply] = field(default_factory=list)
+    silences: list[Reply] = field(default_factory=list)
+    is_rejected: bool = False  # it got an answer after which there is no use in sending it again
+    is_abandoned: bool = False  # it got no answer, and the protocol does not allow sending it again
 
     @property
     def line(self) -> str:
@@ -35,16 +59,22 @@ class TrialMessage:
         return f"\nMensagem: {native_body(self.session, self.time, self.text)}"
 
     @property
+    def attempts(self) -> list[tuple[int, int]]:
+        """(moment, node) of everything that was sent or tried for it, in the order of time."""
+        return sorted([*self.sent, *((reply.moment, reply.node) for reply in (*self.replies, *self.silences))])
+
+    @property
     def began(self) -> int:
-        """When it was first sent."""
-        return self.sent[0][0]
+        """When it was first sent, or else when that first failed."""
+        return (self.sent or self.attempts)[0][0]
 
 
 @dataclass(frozen=True, slots=True)
 class TrialFault:
     """What was done to the cluster, by which verb; `ended` is None where it lasted to the end.
 
-    `hit`: whether there was anything that it could disturb, such as a message on the link that was cut.
+    `hit`: whether there was anything that it could disturb, such as a message on the link that was cut. `victims` are the
+    nodes that cannot be expected to answer their clients meanwhile.
     """
 
     verb: str
@@ -52,6 +82,7 @@ class TrialFault:
     began: int
     ended: int | None = None
     hit: bool = True
+    victims: tuple[int, ...] = ()
 
     def is_active(self, start: int, end: int) -> bool:
         """Whether it was active at some time between two moments."""
@@ -83,7 +114,7 @@ class Sight:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One run of a scenario. `problem` and `log` say why it could not be played to its end, such as a node that died."""
+    """One run of a scenario. `problem` says why it could not begin, such as a node that exited at once."""
 
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
@@ -93,7 +124,16 @@ class Trial:
     report: Report | None = None
     blocks: tuple[Place, ...] = ()  # all that the file holds in the end
     problem: str = ""
-    log: tuple[str, ...] = ()
+    outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
+    sections: tuple[Section, ...] = ()
+    wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
+    peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them
+    protocol: Protocol = "json"
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether somebody waited in vain."""
+        return bool(self.problem) or any(awaited.late for awaited in self.awaited)
 
 
 def blocks_of(output: Path) -> tuple[Place, ...]:

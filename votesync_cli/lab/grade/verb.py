@@ -1,26 +1,39 @@
-"""`votesync grade`: play the scenarios on clusters of anybody's node, and print the score card."""
+"""`votesync grade`: check the contract, play the scenarios on clusters of anybody's node, and print the score card."""
 
 from __future__ import annotations
 
 import os
 import shlex
+import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Literal, NamedTuple
 
 import typer
 
 from votesync_cli import completions
 from votesync_cli.common import Common
-from votesync_cli.flags import check_known
-from votesync_cli.lab.grade.card import Card, Played
-from votesync_cli.lab.grade.play import play_seeds
+from votesync_cli.engines.context import compose_sources
+from votesync_cli.errors import Inconclusive, check_range
+from votesync_cli.flags import check_known, seconds
+from votesync_cli.lab.grade.card import CONTRACT, Card, Played
+from votesync_cli.lab.grade.contract import Checked, check_contract
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
+from votesync_cli.lab.grade.play import play_scenario
+from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.recorded import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, Setup
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import write_file
+from votesync_cli.project.spec import MOST_LINKED
+from votesync_cli.runs.locate import runs_in
+
+MIN_NODES = 3  # fewer have no minority that may fail
+MAX_REPEAT = 1000
 
 CommandArgument = Annotated[
     list[str] | None,
@@ -28,61 +41,120 @@ CommandArgument = Annotated[
         metavar="[COMMAND]", help="What starts a node of yours, in quotes if it has options; default: votesync's own node."
     ),
 ]
+LevelOption = Annotated[
+    Literal["calm", "rough", "cruel"] | None,
+    typer.Option(help="Scenarios up to this level: nothing fails (calm), a node does (rough), more does (cruel)."),
+]
+ScenarioOption = Annotated[
+    str | None, typer.Option(metavar="NAME", help="Only this one.", autocompletion=completions.listed(*SCENARIOS))
+]
+SeedOption = Annotated[int | None, typer.Option(metavar="N", min=1, help="Only this one of the scenario's variants.")]
+NodesOption = Annotated[int, typer.Option("--nodes", "-N", metavar="N", help=f"Number of nodes, {MIN_NODES} to {MOST_LINKED}.")]
+TimeoutOption = Annotated[
+    float, typer.Option(metavar="SECONDS", parser=seconds, help="How long clients wait for an answer, and partitions last.")
+]
+RepeatOption = Annotated[int, typer.Option(metavar="N", help="Play each run N times, to find bugs that show only rarely.")]
+JunitOption = Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit's XML.")]
+
+
+class PlannedRun(NamedTuple):
+    """A scenario with one of its seeds."""
+
+    scenario: str
+    seed: int
 
 
 def grade(
     common: Common,
     node: CommandArgument = None,
-    only: Annotated[
-        Literal["calm", "rough", "cruel"] | None,
-        typer.Option(help="Scenarios up to this level: nothing fails (calm), a node does (rough), more does (cruel)."),
-    ] = None,
-    scenario: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Only this one.", autocompletion=completions.listed(*SCENARIOS))
-    ] = None,
-    seed: Annotated[int | None, typer.Option(metavar="N", min=1, help="Only this one of the scenario's variants.")] = None,
-    junit: Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit's XML.")] = None,
+    only: LevelOption = None,
+    scenario: ScenarioOption = None,
+    seed: SeedOption = None,
+    nodes: NodesOption = DEFAULT_NODES,
+    timeout: TimeoutOption = DEFAULT_TIMEOUT,
+    repeat: RepeatOption = 1,
+    junit: JunitOption = None,
 ) -> Card:
-    """Grade a node: play scenarios from calm to cruel, and tell which promises it keeps, and what breaks the others.
+    """Grade a node: check the contract, play scenarios from calm to cruel, and tell which promises it keeps, or why not.
 
-    Each run is a new cluster of three local processes (containers on Windows, or with --engine docker).
-    The exit code is 1 if a promise is broken.
+    Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
+    breaks a promise is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
 
     Examples:
       votesync grade python my_node.py --only calm    for the first evening
-      votesync grade python my_node.py                all, in about three minutes
-      votesync grade python my_node.py --scenario dead-node --seed 2
+      votesync grade python my_node.py                all, in about four minutes
+      votesync grade python my_node.py --nodes 5 --timeout 30
+      votesync grade python my_node.py --scenario twins --repeat 100
     """
     names = [scenario] if scenario is not None else list(scenarios_up_to(only))
     check_known("scenario", names, SCENARIOS)
-    runs = [(name, [seed] if seed else range(1, SCENARIOS[name].seeds + 1)) for name in names]
-    command = node[0] if node and len(node) == 1 else shlex.join(node or ()) or None
-    card = Card(command, tuple(play_all(command, runs, common.engine)))
+    check_range("--nodes", nodes, MIN_NODES, MOST_LINKED)
+    check_range("--timeout", timeout, 1, 3600)
+    check_range("--repeat", repeat, 1, MAX_REPEAT)
+    command = node[0] if node and len(node) == 1 else shlex.join(node or ())
+    setup = Setup(command or None, common.engine, nodes, timeout, repeat)
+    card = _grade(setup, names, seed, runs_in(compose_sources(common)))
     if junit is not None:
         write_file(junit, card.junit())
     return card
 
 
-def play_all(command: str | None, runs: Sequence[tuple[str, Sequence[int]]], engine: str | None) -> list[Played]:
-    """Play scenarios with these seeds, as many at a time as there are processors. Progress goes to stderr.
+def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs_directory: Path) -> Card:
+    checked = Checked(setup)
+    if setup.command is not None:
+        say("Checking the contract …")
+        checked = check_contract(setup)
+    breaches = tuple(breach.story for breach in checked.breaches)
+    if not checked.can_play:
+        return Card(checked.setup, (_as_run(checked),), breaches)
+    for breach in breaches:
+        say(f"The contract is not kept: {breach.what}.")
+    plan = plan_runs(checked.setup, names, seed)
+    if not plan:
+        raise Inconclusive(f"The text protocol cannot express the scenario {names[0]}.", "Choose another one with --scenario.")
+    with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
+        runs = RunStore(Path(scratch))
+        card = Card(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
+        return runs.keep(card, runs_directory)
+
+
+def _as_run(checked: Checked) -> Played:
+    """Return a failed contract check as a run, so that programs find the promise that it broke."""
+    broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.story) for breach in checked.breaches}
+    return Played(CONTRACT, 1, tuple(broken.get(promise, PromiseGrade(promise, Grade.UNTRIED)) for promise in PROMISES))
+
+
+def plan_runs(setup: Setup, names: Sequence[str], seed: int | None) -> list[PlannedRun]:
+    """Return the runs in the order in which they start: every scenario once, before any is played again."""
+    playable = [name for name in names if SCENARIOS[name].is_playable(setup)]
+    runs = [PlannedRun(name, number) for name in playable for number in ([seed] if seed else SCENARIOS[name].seeds_for(setup))]
+    return sorted(runs, key=lambda run: run.seed) * setup.repeat
+
+
+def play_all(setup: Setup, plan: Sequence[PlannedRun], runs: RunStore) -> tuple[Played, ...]:
+    """Play the runs, as many at a time as there are processors. Progress goes to stderr.
 
     Raises: VotesyncError.
     """
-    stop, done, of = threading.Event(), count(1), sum(len(seeds) for _, seeds in runs)
+    stop = threading.Event()
+    numbers = count(1)
+    stuck: set[str] = set()
 
-    def scenario(name: str, seeds: Sequence[int]) -> Iterator[Played]:
-        for place, played in enumerate(play_seeds(command, name, seeds, engine, stop), 1):
-            became = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
-            say(f"{next(done):>3} of {of}  {name}, seed {played.seed}: {became}")
-            yield played
-            if played.is_stuck:  # it would take as long with the next seed, and tell the same
-                for _ in seeds[place:]:
-                    next(done)
-                return
+    def play(run: PlannedRun) -> Played | None:
+        if stop.is_set() or run.scenario in stuck:  # it would take as long again, and tell the same
+            next(numbers)
+            return None
+        played = play_scenario(setup, run.scenario, run.seed, stop, runs)
+        if played.is_stuck:
+            stuck.add(run.scenario)
+        outcome = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
+        if not stop.is_set():
+            say(f"{next(numbers):>3} of {len(plan)}  {run.scenario}, seed {run.seed}: {outcome}")
+        return played
 
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-        running = [pool.submit(lambda *run: list(scenario(*run)), name, seeds) for name, seeds in runs]
         try:
-            return [played for one in running for played in one.result()]
+            results = [played for played in pool.map(play, plan) if played is not None]
         finally:
             stop.set()
+    return tuple(sorted(results, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed)))

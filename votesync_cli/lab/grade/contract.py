@@ -1,0 +1,278 @@
+"""The check before the scenarios: does a node keep the contract of docs/NODES.md, in which protocol, and how fast?"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+
+from node_runtime.protocol.blocks import SEPARATOR, native_body
+from node_runtime.protocol.client_lines import append_requests, hello_request
+from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
+from votesync_cli.engines.polling import ticks
+from votesync_cli.jsonlines import json_object
+from votesync_cli.lab.grade import contract_rules as rules
+from votesync_cli.lab.grade.connection import NodeConnection, split_line
+from votesync_cli.lab.grade.contract_rules import Breach, Exchange
+from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.stage import TrialCluster
+from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
+from votesync_cli.lab.grade.waiting import Deadline, await_clients
+from votesync_cli.progress import say
+from votesync_cli.votes.node_output import describe_failure
+
+STEP = 0.3  # seconds to wait for one node before looking at the others
+GRACE = 1.0  # seconds to go on waiting after a node has printed an error or half an answer
+FIRST_TIME = 368186  # of the first message
+
+
+@dataclass(frozen=True, slots=True)
+class Checked:
+    """The result: `setup` with the node's protocol and timing, and the ways in which it misses the contract."""
+
+    setup: Setup
+    breaches: tuple[Breach, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    @property
+    def can_play(self) -> bool:
+        """Whether scenarios would show more than this check has."""
+        return not any(breach.promise for breach in self.breaches)
+
+
+class _Unplayable(Exception):
+    """Ends the check at a breach after which nothing else can be tried."""
+
+    def __init__(self, breach: Breach) -> None:
+        super().__init__(breach.story.what)
+        self.breach = breach
+
+
+def check_contract(setup: Setup) -> Checked:
+    """Start a cluster, send one message to each node, and look at the answers and the file. Raises: VotesyncError."""
+    with _probe(setup) as probe:
+        try:
+            probe.connect()
+            greetings = probe.send_greetings()
+            probe.wait_briefly(greetings[0])
+            if not (greetings[0].reply or greetings[0].fragment).startswith(b"{") and (checked := _check_text(setup)):
+                return checked
+            probe.require_answers(greetings)
+            return probe.check_writing()
+        except _Unplayable as unplayable:
+            return Checked(setup, (unplayable.breach,))
+
+
+def _check_text(setup: Setup) -> Checked | None:
+    """Check the contract in the text protocol, on a cluster that has seen no JSON. None if the nodes do not speak it."""
+    with _probe(replace(setup, protocol="text")) as probe:
+        try:
+            probe.connect()
+            first = probe.send_messages()[0]
+            probe.wait_briefly(first)
+        except _Unplayable:
+            return None  # the first cluster has the same problem, and reports it
+        if first.reply not in (COMMITTED, SLEEP):
+            return None
+        try:
+            return probe.check_writing()
+        except _Unplayable as unplayable:
+            return Checked(probe.setup, (unplayable.breach,))
+
+
+@contextlib.contextmanager
+def _probe(setup: Setup) -> Iterator[_Probe]:
+    stage = TrialCluster(setup)
+    probe = _Probe(setup, stage)
+    try:
+        yield probe
+    finally:
+        probe.close()
+        stage.cluster.close(keep=False)
+
+
+class _Probe:
+    """One connection to each node of a new cluster: many nodes of the text protocol accept no second one."""
+
+    def __init__(self, setup: Setup, stage: TrialCluster) -> None:
+        self.setup = setup
+        self._stage = stage
+        self._started = time.monotonic()
+        self._never = threading.Event()
+        self._reader = FileReader(stage.output)
+        split = split_reply if setup.protocol == "text" else split_line
+        self._connections = {node: NodeConnection(address, split) for node, address in stage.addresses.items()}
+        self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in stage.addresses}
+        self._appends: list[Exchange] = []
+        self._wrong_last_seqs: list[WrongLastSeq] = []
+
+    def close(self) -> None:
+        for connection in self._connections.values():
+            connection.close()
+
+    def connect(self) -> None:
+        """Wait until every node accepts a client."""
+        breach = await_clients(self._stage, self.setup, self._try_to_connect, self._never)
+        if breach is not None:
+            raise _Unplayable(breach)
+
+    def _try_to_connect(self, node: int) -> bool:
+        connection = self._connections[node]
+        try:
+            connection.connect()
+        except OSError:
+            return False
+        if not self._stage.cluster.is_local:
+            connection.close_if_ended(STEP)  # Docker accepts connections on a published port before the node does
+        return connection.is_open
+
+    # --- requests ---
+
+    def send_greetings(self) -> list[Exchange]:
+        """Say `hello` to every node."""
+        greetings = []
+        for node, message in self._messages.items():
+            expected = {"ok": True, "session": message.session, "last_seq": 0}
+            greetings.append(self._send(Exchange(node, "`hello`", hello_request(message.session), expected)))
+        return greetings
+
+    def send_messages(self) -> list[Exchange]:
+        """Send a message to one node after the other. Some algorithms answer only when every node has one."""
+        if not self._appends:
+            for node, message in self._messages.items():
+                self._appends.append(self._send(self._request_for(node, message)))
+                self._read(self._appends[-1], STEP)
+        return self._appends
+
+    def _request_for(self, node: int, message: TrialMessage) -> Exchange:
+        if self.setup.protocol == "text":
+            body = native_body(message.session, message.time, message.text)
+            return Exchange(node, "a message", text_request(node, message.time, body), COMMITTED)
+        (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
+        return Exchange(node, "`append`", request, {"ok": True, "session": message.session, "seq": message.seq})
+
+    def _send(self, exchange: Exchange) -> Exchange:
+        try:
+            self._connections[exchange.node].send(exchange.request)
+        except OSError:
+            exchange.is_closed = True
+        return exchange
+
+    def _read(self, exchange: Exchange, seconds: float) -> bool:
+        """Wait so long for the answer, and return whether the exchange is over."""
+        if exchange.reply is not None or exchange.is_closed:
+            return True
+        connection = self._connections[exchange.node]
+        began = time.monotonic()
+        try:
+            exchange.reply = connection.read_reply(began + seconds, self._never)
+        except OSError:
+            exchange.is_closed = True
+        exchange.fragment = connection.unread
+        exchange.seconds += time.monotonic() - began
+        return exchange.reply is not None or exchange.is_closed
+
+    def wait_briefly(self, exchange: Exchange) -> None:
+        """Wait for the first bytes of an answer, about as long as a node that speaks this protocol would need."""
+        self._wait(lambda: self._read(exchange, STEP) or bool(exchange.fragment), self.setup.timeout / 5)
+
+    def require_answers(self, exchanges: list[Exchange]) -> None:
+        """Wait for the expected answer to each request."""
+        for exchange in exchanges:
+            self._await_answer(exchange)
+            if not self._is_as_expected(exchange):
+                time.sleep(STEP)  # the traceback may follow the end of the connection
+                raise _Unplayable(rules.judge_exchange(exchange, self._stage.outputs()))
+
+    def _await_answer(self, exchange: Exchange) -> None:
+        # Twice the timeout, since a node may listen long before it is ready.
+        deadline = Deadline(2 * self.setup.timeout, self._stage.lag)
+        has_announced = False
+        while not deadline.has_passed():
+            if self._read(exchange, STEP):
+                if not _asks_for_retry(exchange.reply) or deadline.has_passed(after=STEP):
+                    return
+                time.sleep(STEP / 3)
+                exchange.reply = None
+                self._send(exchange)
+            elif exchange.fragment or self._has_failed():
+                deadline.shorten(GRACE)
+            elif exchange.seconds > 3 and not has_announced:
+                has_announced = True
+                say(f"Waiting for node {exchange.node} to answer {exchange.name} …")
+
+    def _is_as_expected(self, exchange: Exchange) -> bool:
+        if exchange.reply is None or isinstance(exchange.expected, bytes):
+            return exchange.reply == exchange.expected
+        if "last_seq" not in exchange.expected:
+            return rules.is_acknowledgement(json_object(exchange.reply), exchange.expected["session"], 1)
+        last_seq = rules.last_seq_of(exchange.reply)
+        if last_seq not in (None, exchange.expected["last_seq"]):
+            wrong = WrongLastSeq(exchange.node, exchange.expected["session"], exchange.reply, exchange.expected["last_seq"])
+            self._wrong_last_seqs.append(wrong)
+        return last_seq is not None
+
+    # --- the file ---
+
+    def check_writing(self) -> Checked:
+        """Have each node write a message, and check the file and `last_seq` afterwards."""
+        appends = self.send_messages()
+        self.require_answers(appends)
+        self._require_blocks()
+        startup = time.monotonic() - self._started
+        self._wait(lambda: self._reader.read().endswith(SEPARATOR), self.setup.timeout / 5)
+        breaches = [rules.judge_framing(self._reader.read())]
+        notes: list[str] = []
+        if self.setup.protocol == "json":
+            self._check_last_seq()
+            breaches += [rules.judge_last_seq(wrong) for wrong in self._wrong_last_seqs[:1]]
+            notes += self._check_unknown_request()
+        measured = replace(self.setup, startup=startup, answer_time=min(append.seconds for append in appends))
+        return Checked(measured, tuple(filter(None, breaches)), tuple(notes))
+
+    def _require_blocks(self) -> None:
+        messages = list(self._messages.values())
+        deadline = Deadline(2 * self.setup.timeout, self._stage.lag)
+        while missing := self._reader.missing(messages):
+            file = self._reader.read()
+            is_misformed = bool(file) and len(missing) == len(messages)
+            # A JSON node has said that the message is in the file. In the text protocol, `committed` often comes earlier.
+            if self.setup.protocol == "json" or is_misformed or self._has_failed():
+                deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * GRACE)
+            if deadline.has_passed():
+                node = messages.index(missing[0])
+                raise _Unplayable(rules.judge_missing_block(missing[0], node, file, self._stage.outputs()))
+            time.sleep(STEP / 3)
+
+    def _check_last_seq(self) -> None:
+        """Ask every node about the session that wrote through node 0."""
+        session = self._messages[0].session
+        expected = {"ok": True, "session": session, "last_seq": 1}
+        self.require_answers(
+            [self._send(Exchange(node, "`hello`", hello_request(session), expected)) for node in self._messages]
+        )
+
+    def _check_unknown_request(self) -> list[str]:
+        exchange = self._send(Exchange(0, "`status`", b'{"op":"status"}\n', {"ok": False}))
+        self._wait(lambda: self._read(exchange, STEP), self.setup.timeout / 10)
+        if exchange.reply is not None:
+            return []
+        return [
+            'The node did not answer {"op":"status"}, which `votesync up` sends. Answer unknown requests with {"ok":false}.'
+        ]
+
+    def _has_failed(self) -> bool:
+        return bool(describe_failure(self._stage.outputs(), ()))
+
+    def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
+        deadline = Deadline(seconds, self._stage.lag)
+        for _ in ticks(float("inf"), 0.02):
+            if condition() or deadline.has_passed():
+                return
+
+
+def _asks_for_retry(reply: bytes | None) -> bool:
+    return reply is not None and (reply == SLEEP or json_object(reply).get("retry") is True)

@@ -1,0 +1,215 @@
+"""Judges what a node answers and writes against the contract of docs/NODES.md, with a hint for each way to miss it. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from node_runtime.protocol.blocks import SEPARATOR
+from node_runtime.protocol.client_lines import hello_request
+from votesync_cli.jsonlines import json_object
+from votesync_cli.lab.grade.promises import ANSWERED, LOSS, ORDER
+from votesync_cli.lab.grade.story import FailureStory
+from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
+from votesync_cli.votes.node_output import NodeOutput, QuotedLine, describe_failure, printable, quote_output
+
+SHOWN_LINES = 4  # of a file that lacks a message
+SLOW_HINT = "If it only needs more time, use --timeout."
+
+_HEADER = re.compile(rb"Container \d+ ?")
+_TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
+# A part of what a node printed -> what probably causes it.
+_ERROR_HINTS = {
+    "Address already in use": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
+    "EADDRINUSE": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
+    "'/shared": "Write to the directory in SHARED_DIR. With --engine docker, that is /shared.",
+    "gaierror": "Take the nodes' addresses from PEERS. Host names such as cluster_sync_1 exist only with --engine docker.",
+    "ConnectionRefusedError": "All nodes start at the same time, so try again if another one refuses the connection.",
+    "can't open file": "Check the command: it runs in the current directory.",
+    "not found": "Check the command: it runs in the current directory.",
+    "IndexError": "If it needs a certain number of nodes, use --nodes.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Breach:
+    """A way in which a node misses the contract. If it breaks a `promise` in the simplest case, no scenario can be played."""
+
+    story: FailureStory
+    promise: str = ""
+
+
+@dataclass(slots=True)
+class Exchange:
+    """A request to a node, the `expected` answer, and what came instead.
+
+    `reply` is None if no whole answer came; then `fragment` is what did, and `is_closed` whether the connection ended.
+    """
+
+    node: int
+    name: str
+    request: bytes
+    expected: Mapping[str, Any] | bytes
+    reply: bytes | None = None
+    fragment: bytes = b""
+    is_closed: bool = False
+    seconds: float = 0.0
+
+
+def last_seq_of(line: bytes) -> int | None:
+    """Return `last_seq` of an answer to `hello`, or None if the line is no such answer."""
+    reply = json_object(line)
+    last_seq = reply.get("last_seq")
+    return last_seq if reply.get("ok") is True and type(last_seq) is int else None
+
+
+def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool:
+    """Whether an answer says that this message is in the file."""
+    return reply.get("ok") is True and reply.get("session") == session and reply.get("seq") == seq
+
+
+def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Breach:
+    """Describe an exchange that did not get the expected answer."""
+    answered = "nothing"
+    if exchange.reply is not None:
+        answered = _shown(exchange.reply)
+        what = f"node {exchange.node} answered {exchange.name} in another form"
+        hint = _hint_for_reply(exchange.reply, exchange.expected)
+    elif exchange.fragment:
+        answered = _shown(exchange.fragment)
+        what = f"node {exchange.node} did not finish its answer to {exchange.name}"
+        hint = 'End each answer with a newline ("\\n").'
+    elif exchange.is_closed:
+        what = f"node {exchange.node} closed the connection instead of answering {exchange.name}"
+        hint = "Keep the connection open, and answer one request after the other on it."
+    else:
+        what = f"node {exchange.node} did not answer {exchange.name} within {exchange.seconds:.0f} s"
+        hint = f"Answer each request when it has arrived, and flush the answer. {SLOW_HINT}"
+    if exchange.reply is None and (failure := describe_failure(outputs, [exchange.node])):
+        what += f"; {failure}"
+        hint = _hint_for_error(failure)
+    expected = exchange.expected if isinstance(exchange.expected, bytes) else _encoded(exchange.expected)
+    lines = [("sent", _shown(exchange.request)), ("answered", answered), ("expected", _shown(expected))]
+    return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED)
+
+
+def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
+    if isinstance(expected, bytes):
+        return "In the text protocol, answer `committed` or `sleep`."
+    reply = json_object(line)
+    if not reply and line.lstrip().startswith(b"{'"):
+        return "That is a Python dict: encode it with json.dumps()."
+    if not reply and line.strip() == b"{":
+        return "Put the whole answer on one line, without indentation."
+    if not reply:
+        return "Answer with one JSON object on one line, and send nothing else to clients."
+    if reply.get("ok") is False:
+        return "A node has to accept both `hello` and `append`."
+    return " ".join(filter(None, (_hint_for_field(name, reply, value) for name, value in expected.items())))
+
+
+def _hint_for_field(name: str, reply: Mapping[str, Any], expected: object) -> str:
+    if name not in reply:
+        return f'The field "{name}" is missing.'
+    if type(reply[name]) is not type(expected):
+        return f'"{name}" has to be {_TYPE_NAMES[type(expected)]}.'
+    return f'"{name}" has to be that of the request.' if reply[name] != expected and name != "last_seq" else ""
+
+
+def _hint_for_error(printed: str) -> str:
+    return next((hint for part, hint in _ERROR_HINTS.items() if part in printed), "")
+
+
+def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, other_ports: Sequence[int] = ()) -> Breach:
+    """Describe why a node accepts no clients after so many seconds. It listens on `other_ports` that it was not given."""
+    exited = [other for other, output in outputs.items() if output.exit_code is not None]
+    lines = quote_output(outputs, exited[:1] or [node])
+    if exited:
+        what = describe_failure(outputs, exited)
+        hint = _hint_for_error(" ".join([what, *(text for _, text in lines)]))
+        if outputs[exited[0]].exit_code == 0:
+            hint = "A node has to keep running: wait for its threads, and accept clients in a loop."
+    elif other_ports:
+        what = f"node {node} listens on port {other_ports[0]}, but not on the one in PORT"
+        hint = _ERROR_HINTS["EADDRINUSE"]
+    else:
+        failure = describe_failure(outputs, [node])
+        what = "; ".join(filter(None, [f"node {node} accepted no client within {seconds:.0f} s", failure]))
+        hint = _hint_for_error(failure) or f"Listen on the address in BIND and the port in PORT. {SLOW_HINT}"
+    return Breach(FailureStory(what, tuple(lines), hint), ANSWERED)
+
+
+def judge_last_seq(wrong: WrongLastSeq) -> Breach:
+    """Describe a `last_seq` that does not agree with the file."""
+    expected = {"ok": True, "session": wrong.session, "last_seq": wrong.expected}
+    lines = (
+        ("sent", _shown(hello_request(wrong.session))),
+        ("answered", _shown(wrong.reply)),
+        ("expected", _shown(_encoded(expected))),
+    )
+    held = f"message {wrong.expected}" if wrong.expected else "no message"
+    what = f"node {wrong.node} answered last_seq {last_seq_of(wrong.reply)}, but the file has {held} of client {wrong.session}"
+    hint = (
+        "Count the session's messages in the file, which is right on every node and after a restart. "
+        "Clients rely on last_seq to continue: `votesync start clients` fails without it."
+    )
+    return Breach(FailureStory(what, lines, hint))
+
+
+def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: Mapping[int, NodeOutput]) -> Breach:
+    """Describe why an acknowledged message cannot be found in the file."""
+    expected = [("expected", line) for line in f"Container {node} {message.line}\n{SEPARATOR.decode()}".splitlines()]
+    if file:
+        what = f"node {node} acknowledged a message, but output.txt does not have it in the required form"
+        hint = _hint_for_file(message, file)
+    else:
+        what = f"node {node} acknowledged a message, but nothing was written to output.txt"
+        hint = "Append to output.txt in the directory SHARED_DIR, and flush or close the file before you answer."
+    if failure := describe_failure(outputs, [node]):
+        what += f"; {failure}"
+        hint = _hint_for_error(failure)
+    lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
+    return Breach(FailureStory(what, lines, hint), ORDER if file else LOSS)
+
+
+def _hint_for_file(message: TrialMessage, file: bytes) -> str:
+    if b"\r\n" in file:
+        return 'End lines with "\\n" alone: open the file with newline="\\n".'
+    if message.line.encode() in file:
+        return "End the line with a newline, right after the text of the message."
+    if file.count(b"\nMensagem: ") == 1 and b" - message: " in file and f" {message.session} ".encode() not in file:
+        return 'Only one message is left: open the file for appending ("a"), not for writing ("w").'
+    return "Write exactly these three lines for each message."
+
+
+def judge_framing(file: bytes) -> Breach | None:
+    """Describe the first line that is not part of a block or a separator, or a missing separator at the end."""
+    lines = file.removesuffix(b"\n").split(b"\n")
+    separator = SEPARATOR.removesuffix(b"\n")
+    for index, line in enumerate(lines):
+        if line != separator and not line.startswith(b"Mensagem: ") and not _HEADER.fullmatch(line):
+            hint = "Write nothing but `Container <ID> `, `Mensagem: …` and the separator."
+            if line and not line.strip(b"#"):
+                hint = f"The separator has {len(separator)} number signs, not {len(line)}."
+            return Breach(FailureStory(f"line {index + 1} of output.txt has another form", _quote_file(file, index), hint))
+    if not file.endswith(SEPARATOR):
+        hint = f"End each round with a line of {len(separator)} number signs. A round may be a single message."
+        return Breach(FailureStory("output.txt does not end with a separator", _quote_file(file, len(lines) - 2), hint))
+    return None
+
+
+def _quote_file(file: bytes, first: int) -> tuple[QuotedLine, ...]:
+    numbered = list(enumerate(file.removesuffix(b"\n").split(b"\n"), 1)) if file else []
+    shown = numbered[max(0, first) :][:SHOWN_LINES]
+    return tuple((f"line {number}", printable(line.decode(errors="backslashreplace"))) for number, line in shown)
+
+
+def _encoded(answer: Mapping[str, Any]) -> bytes:
+    return json.dumps(answer, separators=(",", ":")).encode()
+
+
+def _shown(data: bytes) -> str:
+    return printable(data.removesuffix(b"\n").decode(errors="backslashreplace"))

@@ -1,0 +1,74 @@
+"""Keeps the runs that broke a promise, so that `timeline`, `explain` and `live --run` can show them."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.lab.grade.card import Card, Played
+from votesync_cli.lab.grade.promises import RULES
+from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.project import project_files
+from votesync_cli.runs import store
+
+
+class RunStore:
+    """Holds every failing run in `scratch` until it is known which are the smallest. Its methods fail only with a note."""
+
+    def __init__(self, scratch: Path) -> None:
+        self._scratch = scratch
+
+    def record(self, cluster: TemporaryCluster, trial: Trial, played: Played) -> Path | None:
+        """Remove the cluster, and return the directory of its recorded run, which has the verdict of `grade`."""
+        with store.or_note("the run is not recorded"):
+            cluster.close(keep=True)
+            run = store.latest(cluster.directory / ".votesync" / store.RUNS)
+            if run is not None:
+                store.note_verdict(run, "verify", _verdict_rows(trial, played), store.now())
+                return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch)))
+        return None
+
+    def keep(self, card: Card, runs: Path) -> Card:
+        """Move the runs that the card shows to the directory `runs`, and delete all others."""
+        kept: dict[Path | None, Path] = {}
+        with store.or_note("the failing runs are not kept"):
+            for source in _paths(row.smallest for row in card.rows if row.broken):
+                project_files.open_state_dir(runs.parent)
+                kept[source] = _move_run(source, runs)
+                store.point_latest(runs)
+        return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
+
+
+def _paths(runs: Iterable[Played]) -> list[Path]:
+    return list(dict.fromkeys(played.run for played in runs if played.run is not None))
+
+
+def _move_run(source: Path, runs: Path) -> Path:
+    """Move a run, under a name that is free. Raises: EnvironmentFault, OSError."""
+    target = store.make(runs, store.now())
+    shutil.copytree(source, target, dirs_exist_ok=True)
+    if (run := store.read_run(target)) is not None:
+        store.write_run(run)  # run.json repeats the name of its directory
+    for path in target.rglob("*"):
+        project_files.give(path)
+    return target
+
+
+def _verdict_rows(trial: Trial, played: Played) -> list[dict[str, Any]]:
+    """Return the rows of `verify --json`, with a failed rule for each broken promise that `verify` cannot see."""
+    rows = list(trial.report.to_json()) if trial.report is not None else [{}]
+    summary = rows.pop()
+    failed = [row["rule"] for row in rows if row["status"] == "FAIL"]
+    for promise, story in played.broken.items():
+        if set(RULES.get(promise, ())).isdisjoint(failed):
+            example = {"what": story.what, "places": [], "votes": [{"mono": story.moment}] if story.moment else []}
+            rows = [row for row in rows if row["rule"] != promise]
+            rows.append({"rule": promise, "status": "FAIL", "detail": story.what, "violations": 1, "counterexample": example})
+            failed.append(promise)
+    unchecked = [rule for rule in summary.get("not_checked", ()) if rule not in failed]
+    return [*rows, summary | {"verdict": "FAIL", "failed": failed, "not_checked": unchecked}]
