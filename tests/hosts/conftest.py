@@ -1,23 +1,17 @@
 """Three hosts in one swarm, each with a Docker Engine of its own."""
 
 import os
-import shutil
 
 import pytest
 
-from tests.conftest import unavailable
 from tests.hosts.lab import Lab
-from tests.hosts.machines import Machines
+from tests.hosts.machines import Machines, require_hosts
 
 
 @pytest.fixture(scope="module")
 def three(base_image):
     """Three hosts, all managers, with the base image."""
-    for program in ("dockerd", "docker", "ip", "nsenter"):
-        if shutil.which(program) is None:
-            unavailable(f"{program} is not installed")
-    if os.geteuid() != 0:
-        unavailable("only root can make hosts")
+    require_hosts()
     machines = Machines(f"t{os.getpid()}", 3)
     try:
         machines.run("up", 3)

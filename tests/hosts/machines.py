@@ -3,25 +3,36 @@
 import contextlib
 import ctypes
 import os
+import shutil
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.cli import votesync
+from tests.conftest import unavailable
 from tests.waiting import until
 
 SCRIPT = Path(__file__).with_name("hosts.sh")
 _CLONE_NEWNET = 0x40000000
 
 
-class Machines:
-    """A set of hosts, 1 to `count`; `name` keeps it apart from other sets."""
+def require_hosts():
+    """Skip the test if this machine cannot make hosts."""
+    for program in ("dockerd", "docker", "ip", "nsenter"):
+        if shutil.which(program) is None:
+            unavailable(f"{program} is not installed")
+    if os.geteuid() != 0:
+        unavailable("only root can make hosts")
 
-    def __init__(self, name, count):
+
+class Machines:
+    """A set of hosts, 1 to `count`; `name` keeps it apart from other sets. `variables` are for `hosts.sh`."""
+
+    def __init__(self, name, count, **variables):
         self.name = name
         self.count = count
-        self._environment = os.environ | {"HOSTS_NAME": name}
+        self._environment = os.environ | {"HOSTS_NAME": name, **variables}
 
     def run(self, *words):
         """Run `hosts.sh`."""

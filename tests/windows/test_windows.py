@@ -44,7 +44,7 @@ SHORT = [
 ]
 
 
-def on_windows(session, base_image, directory):
+def on_windows(session, base_image, directory, *, has_drives=True):
     """What each of these commands answers, all run in one process."""
     if not (HOME / "ready").exists() or shutil.which("wine") is None:
         pytest.skip(f"there is no Python for Windows in {HOME}: bash tests/windows/make.sh says what it needs")
@@ -53,7 +53,7 @@ def on_windows(session, base_image, directory):
     name = f"vst{os.getpid()}-windows"
     todo = directory / "todo.json"
     todo.write_text(json.dumps(session), encoding="utf-8")
-    with desktop() as engine:
+    with desktop(has_drives=has_drives) as engine:
         here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
         project = {"DOCKER_HOST": engine, "COMPOSE_PROJECT_NAME": name, "VOTESYNC_BASE_IMAGE": base_image}
         try:
@@ -98,6 +98,17 @@ def test_texts_and_files_are_those_of_any_other_system(answers):
     assert b"\r" not in (directory / "compose.yml").read_bytes()
     assert re.search(r"[13] +docker +kept", answers["runs"]["out"]), answers["runs"]
     assert not (directory / "shared_data" / "output.txt").read_bytes().count(b"\r")
+
+
+@pytest.mark.long
+def test_an_engine_without_drive_letters_gets_converted_paths(base_image, tmp_path, monkeypatch):
+    (refused,) = on_windows(SHORT[:1], base_image, tmp_path, has_drives=False)
+    assert refused["code"] == 4
+    assert "COMPOSE_CONVERT_WINDOWS_PATHS=1" in refused["err"]
+    monkeypatch.setenv("COMPOSE_CONVERT_WINDOWS_PATHS", "1")
+    session = [*SHORT[:2], (["verify"], ""), (["down"], "")]
+    answers = on_windows(session, base_image, tmp_path, has_drives=False)
+    assert [answer["code"] for answer in answers] == [0, 0, 0, 0], answers
 
 
 @pytest.mark.long

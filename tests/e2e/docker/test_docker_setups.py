@@ -1,0 +1,107 @@
+"""Clusters on the real engine under the setups that people have: over ssh, with a broken login, with logs that rotate."""
+
+import json
+import os
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import containers, docker
+from tests.sshd import ssh_server
+from tests.waiting import LIMIT, until
+from votesync_cli.engines.docker.connection import engine_address
+
+pytestmark = pytest.mark.long
+
+UP = ("up", "--engine", "docker", "--timeout", "120")
+
+
+def verdicts(cluster):
+    return {row["rule"]: row["status"] for row in cluster.rows("verify") if "rule" in row}
+
+
+def override_logging(cluster, options_by_service):
+    services = {name: {"logging": {"options": options}} for name, options in options_by_service.items()}
+    (cluster.directory / "compose.override.yml").write_text(json.dumps({"services": services}), "utf-8")
+
+
+@pytest.fixture
+def ssh(tmp_path):
+    with ssh_server(tmp_path / "ssh", engine_address() or "unix:///var/run/docker.sock") as server:
+        yield server
+
+
+def test_a_cluster_is_started_watched_and_verified_over_ssh(make_cluster, ssh):
+    cluster = make_cluster("ssh")
+    cluster.variables |= ssh.environment
+    cluster.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "5")
+    cluster.cli("wait", "--timeout", "120")
+    tail = cluster.begin("tail", "--json", stdout=subprocess.PIPE)
+    try:
+        (sent,) = cluster.rows("send", "over ssh")
+        assert any(json.loads(line).get("round") == sent["round"] for line in tail.stdout)
+    finally:
+        tail.send_signal(signal.SIGINT)
+        errors = tail.communicate(timeout=LIMIT)[1]
+    assert "Traceback" not in errors
+    assert set(verdicts(cluster).values()) == {"PASS"}
+    cluster.cli("down")
+    assert ssh.logins > 0
+    assert containers(cluster.name) == []
+
+
+def test_ctrl_c_during_up_does_not_cut_the_ssh_connection_that_undoes_it(make_cluster, ssh):
+    cluster = make_cluster("sshint")
+    cluster.variables |= ssh.environment
+    up = cluster.begin(*UP, "--nodes", "3", start_new_session=True)
+    assert any("Creating cluster_sync_2" in line for line in up.stderr)
+    os.killpg(up.pid, signal.SIGINT)  # as a terminal does
+    errors = up.communicate(timeout=LIMIT)[1]
+    assert up.returncode == 130, errors
+    assert containers(cluster.name) == []
+
+
+def test_the_first_up_builds_its_image_although_the_credential_helper_is_gone(make_cluster, make_image, base_image, tmp_path):
+    cluster = make_cluster("creds")
+    (tmp_path / "config.json").write_text('{"auths": {}, "credsStore": "uninstalled"}', "utf-8")
+    base = make_image("creds", f"FROM {base_image}\nLABEL purpose=credentials\n")
+    cluster.variables |= {"DOCKER_CONFIG": str(tmp_path), "VOTESYNC_BASE_IMAGE": base}
+    try:
+        assert "Building the image" in cluster.cli(*UP, "--nodes", "1", "--clients", "0").stderr
+    finally:
+        cluster.cli("down")
+
+
+def test_a_log_that_rotates_while_it_is_followed_is_read_once_and_whole(make_cluster, engine):
+    cluster = make_cluster("rotate")
+    override_logging(cluster, {"cluster_sync_1": {"max-size": "32k", "max-file": "500"}})
+    cluster.cli(*UP, "--nodes", "1", "--messages", "400", "--rate", "50")
+    with ThreadPoolExecutor(1) as pool:
+        followed = pool.submit(list, engine.logs(cluster.project, ["cluster_sync_1"], follow=True, since=None))
+        try:
+            cluster.cli("wait", "--timeout", "120")
+            assert set(verdicts(cluster).values()) == {"PASS"}
+        finally:
+            cluster.cli("stop", "0")
+    whole = b"".join(engine.raw_log(cluster.project, "cluster_sync_1")).decode()
+    assert len(whole) > 4 * 32_000
+    assert [line.line for line in followed.result()] == whole.splitlines()
+
+
+def test_a_log_whose_beginning_was_deleted_is_not_checked_and_never_fails(make_cluster):
+    cluster = make_cluster("deleted")
+    small = {"max-size": "16k", "max-file": "2"}
+    override_logging(cluster, {"cluster_sync_1": small, "cluster_sync_2": small})
+    cluster.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "300", "--rate", "0")
+    cluster.cli("wait", "--timeout", "120")
+    assert cluster.inspect("cluster_sync_3")["HostConfig"]["LogConfig"]["Config"] == {"max-size": "100m", "max-file": "5"}
+    assert '"event":"start"' not in docker("logs", cluster.inspect("cluster_sync_1")["Id"])
+    (sent,) = cluster.rows("send", "the last one")
+    until(lambda: sent["round"] in [row.get("round") for row in cluster.rows("tail", "--no-follow")], "tail shows it")
+    running = verdicts(cluster)
+    cluster.cli("down")
+    for statuses in (running, verdicts(cluster)):
+        assert {rule for rule, status in statuses.items() if status != "PASS"} <= {"majority", "one-writer"}
+        assert "FAIL" not in statuses.values()
