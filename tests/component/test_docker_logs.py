@@ -193,6 +193,15 @@ def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(sce
     scene.end(second)
 
 
+def test_lines_that_come_again_after_a_rotation_are_skipped_and_a_clock_set_back_loses_none(scene, container):
+    scene.follow()
+    stream = container.follower()
+    for second, text in [(1, "a"), (2, "b"), (3, "c"), (2, "b"), (3, "c"), (4, "d"), (4, "d"), (1, "earlier"), (5, "d")]:
+        stream.put(f"{stamp(second, 1000)} {text}\n")
+    assert [scene.next() for _ in range(6)] == ["a", "b", "c", "d", "earlier", "d"]
+    scene.end(stream)
+
+
 def test_an_engine_whose_clock_has_whole_seconds_loses_no_line(scene, container):
     container.written = ["2026-11-23T23:00:01Z one\n"]
     scene.follow()

@@ -1,9 +1,10 @@
 """Container logs: what was written so far, in order of time, then new lines until all containers have ended.
 
-Following a log through the Docker Engine has three traps. A stream can end while its container still runs, or stay open
-after the container has ended. It does not resume when the container is started again. And a line over 16 KiB comes in
-pieces, each with a timestamp. So this checks regularly which containers run, reopens or closes streams, joins pieces, and
-returns no line twice. Podman's times have whole seconds, so it takes more than the time to know a line again.
+Following a log through the Docker Engine has four traps. A stream can end while its container still runs, or stay open
+after the container has ended. It does not resume when the container is started again. A line over 16 KiB comes in
+pieces, each with a timestamp. And when the log is rotated, the first lines of the new file can come twice. So this checks
+regularly which containers run, reopens or closes streams, joins pieces, and returns no line twice. Podman's times have whole
+seconds, so it takes more than the time to know a line again.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import heapq
 import queue
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -31,6 +32,7 @@ _LOOK = 0.5  # seconds between two checks which containers run
 GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
 _REOPEN = 0.2  # seconds before a stream that ended too early is reopened
 _PIECE = 256 * 1024
+_REMEMBERED = 20_000  # lines of a stream that are recognized if they come again
 
 
 class Source(NamedTuple):
@@ -67,6 +69,21 @@ class Bookmark:
             yield line
 
 
+def without_repeats(lines: Iterable[LogLine]) -> Iterator[LogLine]:
+    """Skip the lines that Docker 20.10 sends again after a rotation. They have their old time and their old text."""
+    recent: deque[int] = deque(maxlen=_REMEMBERED)
+    previous_time = 0.0
+    for line in lines:
+        identity = hash((line.ts, line.line))
+        # With Podman's whole seconds, equal lines may be different ones.
+        may_repeat = line.ts <= previous_time and not line.ts.is_integer()
+        if may_repeat and identity in recent:
+            continue
+        recent.appendleft(identity)
+        previous_time = line.ts
+        yield line
+
+
 def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
     """Join the engine's frames to lines.
 
@@ -98,7 +115,8 @@ def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None =
         if streams is not None:
             streams[source] = stream
         try:
-            yield from whole_lines(source.service, stream)
+            lines = whole_lines(source.service, stream)
+            yield from lines if streams is None else without_repeats(lines)
         finally:
             _close(stream)
 
