@@ -317,6 +317,8 @@ OTHER_KEYS = {
     "a size in bytes": keys("mem_limit: 1000000000"),
     "durations": keys("stop_grace_period: 1m1.5s"),
     "a duration of zero": keys("stop_grace_period: '0'"),
+    "a duration without a unit": keys("stop_grace_period: 5").tolerated(),
+    "a duration of ages": keys("stop_grace_period: " + "9" * 400 + "s"),
     "nanoseconds": keys("stop_grace_period: 500000000ns").refused("a duration such as"),
     "a command as a string": whole(NODE.replace("[a]", """a "b c" 'd "e' f\\ g $$H""")),
     "an empty command": whole(NODE.replace("[a]", "[]")),

@@ -6,7 +6,7 @@ from dataclasses import asdict
 
 import pytest
 
-from tests.compose.cases import CASES, NODE, keys
+from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
@@ -118,6 +118,12 @@ def test_a_shell_operator_in_a_command_gets_a_note(tmp_path, command, operator):
     (tmp_path / "compose.yml").write_text(NODE.replace("[a]", command), "utf-8")
     (note,) = read(tmp_path, {}).notes
     assert note.startswith(f"compose.yml:5: a: no shell runs `command`: votesync passes `{operator}` on")
+
+
+def test_an_error_in_an_override_does_not_suggest_generating_the_main_file(tmp_path):
+    with pytest.raises(ComposeFileError, match=r"^compose\.override\.yml:3: ") as caught:
+        read(tmp_path, over("read_only: perhaps").write(tmp_path))
+    assert caught.value.hint == "Fix that line."
 
 
 @pytest.mark.parametrize("place", ["shell", ".env"])

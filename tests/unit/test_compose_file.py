@@ -261,10 +261,14 @@ def test_an_invalid_file_is_reported_with_its_line(old, new, where, says):
     [
         ("services: [\n", "invalid YAML"),
         ("a: b: c\n", "invalid YAML"),
-        ("services:\n\tx: 1\n", "invalid YAML"),
+        ("services:\n\tx: 1\n", "indented with a tab"),
+        ("```yaml\nservices: {}\n```\n", "code fence"),
+        ("services:\n  a:\xa01\n  b: 2\n", "compose.yml:2: invalid YAML: the line has a no-break space"),
+        ("services:\n\xa0\xa0a: 1\n", "indented with a no-break space"),
         ("- 1\n", "not a compose file"),
         ("", "not a compose file"),
         ("services:\n  a:\n    image: x\n\0", "is not allowed"),
+        ('services: {a: {build: "\\0"}}', "is not allowed"),
         ("services: {}\n", "no services"),
         ("services:\n  a:\n    image: x\n    command: python -m node_runtime 'node\n", "words separated by blanks"),
         ("services:\n  a: &a\n    environment: *a\n", "contains itself"),
@@ -343,6 +347,19 @@ def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
     assert project.nodes[1].environment["PEERS"] == "0=links:7100,1=cluster_sync_2:6001,2=links:7102"
     assert project.nodes[1].command == (("python", "my_node.py", "--text", "a $b") if "node" in node else ())
     assert all(service.is_foreign for service in project.nodes)
+
+
+def test_an_emoji_is_written_as_compose_reads_it_and_read_as_released_versions_wrote_it():
+    text = render(ClusterSpec(cluster="demo", nodes=1, node="say 😀"))
+    (node,) = read(text).nodes
+    assert node.command == ("say", "😀")
+    (released,) = read(text.replace("\\U0001f600", "\\ud83d\\ude00")).nodes
+    assert released.config_hash == node.config_hash
+
+
+def test_a_note_on_a_line_that_all_services_share_is_given_once():
+    text = edited("  init: true\n", "  init: true\n  cpus: 0.5\n")
+    assert read(text).notes == (f"compose.yml:{line_of(text, 'cpus')}: cluster_sync_1 and 5 more: votesync ignores `cpus`.",)
 
 
 def test_settings_that_are_no_mapping_are_ignored():

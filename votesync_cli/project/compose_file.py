@@ -16,7 +16,7 @@ from typing import Literal, get_args
 
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.project.checks import check_services, unknown_variables
-from votesync_cli.project.document import FLATTEN, Document
+from votesync_cli.project.document import FLATTEN, MEND, Document
 from votesync_cli.project.ignored_keys import notes_on_service
 from votesync_cli.project.reader import is_active, read_service
 from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service
@@ -118,8 +118,13 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
     name = _name(sources, project, texts)
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
-    source = Document(*zip((path.name for path in sources.files), texts, strict=True), environment=environment)
-    return _guarded(_project(source, sources, name, environment))
+    try:
+        source = Document(*zip((path.name for path in sources.files), texts, strict=True), environment=environment)
+        return _guarded(_project(source, sources, name, environment))
+    except ComposeFileError as error:
+        if error.hint == MEND and error.file != sources.main.name:
+            error.hint = "Fix that line."  # `generate` rewrites only the first file
+        raise
 
 
 def name_in(sources: ComposeSources, project: str | None = None) -> str:

@@ -15,7 +15,7 @@ from votesync_cli.project.limits import MAX_CHARACTERS, SIMPLIFY, TOO_MUCH_TEXT
 from votesync_cli.project.merging import Conflict, Path, Tagged, merged, settled
 from votesync_cli.project.scalars import plain
 from votesync_cli.project.variables import TooLarge, Unset, substituted
-from votesync_cli.project.yaml_nodes import UNQUOTED, YamlError, parse_documents
+from votesync_cli.project.yaml_nodes import NO_BREAK_SPACE, UNQUOTED, USE_PLAIN_SPACES, YamlError, parse_documents
 
 MEND = "Fix that line, or recreate the file with `votesync generate --force`."
 FLATTEN = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
@@ -42,8 +42,8 @@ class Document:
                     raw = merged(raw, part.data)
                 except Conflict as conflict:
                     self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._parts[0].name}.")
-        if not self._parts:
-            raise ComposeFileError(files[0][0], 1, _NO_COMPOSE_FILE, MEND)
+            if not self._parts:  # only the files over the first may be empty
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, MEND)
         self.data: dict[str, Any] = settled(raw)
 
     @property
@@ -137,6 +137,8 @@ class _Part:
     def _scalar(self, node: yaml.Node, path: Path) -> Any:
         if node.tag == _BINARY:
             self._fail(node.start_mark.line + 1, "votesync does not support the tag !!binary.", "Write the value as text.")
+        if "\0" in node.value:
+            self._fail(node.start_mark.line + 1, "the character '\\x00' is not allowed.")
         value = plain(node.value) if node.tag == UNQUOTED or node.tag in _STANDARD else node.value
         if not isinstance(value, str) or self._environment is None or "$" not in value:
             return value
@@ -163,6 +165,8 @@ class _Part:
                     inherited |= self._entries(source)
                 continue
             name = key.value if isinstance(key, yaml.ScalarNode) else self._fail(line, "a key must be a word.")
+            if name.startswith(NO_BREAK_SPACE):
+                self._fail(line, "the line is indented with a no-break space (U+00A0).", USE_PLAIN_SPACES)
             if name in own:
                 self._fail(line, f"duplicate key {name!r}, first used in line {own[name][0]}.")
             own[name] = line, value

@@ -30,6 +30,7 @@ _QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _MOUNT = re.compile(r"((?:[./~]|[A-Za-z]:[\\/])[^:]*):(/[^:]*)(?::([^:]*))?\Z")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*\Z")
 _UNLIMITED = -1
+_LONGEST_DURATION = 2**63 / 1e9  # seconds; the Docker Engine counts nanoseconds in 64 bits
 
 T = TypeVar("T")
 
@@ -81,11 +82,8 @@ def _command(value: Any) -> tuple[str, ...]:
 
 
 def _seconds(value: Any) -> float:
-    if isinstance(value, int | float) and not isinstance(value, bool):
-        return float(value)
-    if value == "0":
-        return 0.0
-    if (seconds := parse_duration(str(value).strip())) is None:
+    seconds = parse_duration(str(value).strip(), bare="" if isinstance(value, str) and value != "0" else "s")
+    if seconds is None or seconds > _LONGEST_DURATION:
         raise ValueError("a duration such as 500ms or 1m30s")
     return seconds
 

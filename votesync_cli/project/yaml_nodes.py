@@ -15,6 +15,8 @@ import yaml
 from votesync_cli.project.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
+NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML takes them for letters
+USE_PLAIN_SPACES = "Replace it with an ordinary space."
 
 _LIBYAML = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # every wheel of PyYAML has it
 
@@ -56,9 +58,16 @@ def _syntax_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark else 1
     reason = ", ".join(filter(None, (error.context, error.problem)))
-    culprit = "".join(text.split("\n")[line - 1 : line])
+    lines = text.split("\n")
+    culprit = "".join(lines[line - 1 : line])
     if culprit.lstrip(" ").startswith("\t"):
         return YamlError(line, "invalid YAML: the line is indented with a tab.", "Indent with spaces.")
+    if culprit.startswith("```"):
+        return YamlError(line, "invalid YAML: the line is a code fence of Markdown.", "Remove it.")
+    # A key with such a space after its colon runs on into the next line, where the parser gives up.
+    for number in range(max(line - 1, 1), min(line, len(lines)) + 1):
+        if NO_BREAK_SPACE in lines[number - 1]:
+            return YamlError(number, "invalid YAML: the line has a no-break space (U+00A0).", USE_PLAIN_SPACES)
     return YamlError(line, f"invalid YAML: {reason}.")
 
 

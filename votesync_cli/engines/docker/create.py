@@ -82,7 +82,7 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
         ],
         "Tmpfs": {path: options for path, _, options in (item.partition(":") for item in service.tmpfs)},
         "PortBindings": bindings,
-        "RestartPolicy": {"Name": name or "no", "MaximumRetryCount": int(retries) if retries.isdigit() else 0},
+        "RestartPolicy": {"Name": name or "no", "MaximumRetryCount": int(retries) if retries.isdecimal() else 0},
         "ReadonlyRootfs": service.read_only,
         "Init": service.init,
         "CapDrop": list(service.cap_drop),
