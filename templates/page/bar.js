@@ -4,7 +4,9 @@ const SIGNS = {
   down: "✕",
   up: "↑",
   paused: "❄",
-  resumed: "",
+  tie: "?",
+  stuck: "…",
+  log: "•",
   fault: "⚡",
   heal: "♥",
   note: "•",
@@ -85,6 +87,7 @@ const nearestOnBar = (x) => {
 };
 bar.box.addEventListener("pointerdown", (event) => {
   bar.box.setPointerCapture(event.pointerId);
+  presenter.stopFollowing();
   player.seek(nearestOnBar(event.offsetX)?.start ?? bar.t(event.offsetX));
 });
 bar.box.addEventListener("pointermove", (event) => {

@@ -72,6 +72,7 @@ function openDetail(title, paragraphs, rows) {
 
 // Why is this message here? Go to its round, and list what each node logged of it, in order.
 function explain(round, message) {
+  presenter.stopFollowing();
   player.goTo(round);
   const broken = run.violations.filter((one) => one.round === round.number);
   const whose = message
@@ -96,7 +97,7 @@ function showProof(proof) {
   button.onclick = () => {
     openDetail(
       proof.verdict === "FAIL" ? "A promise is broken" : "What was checked",
-      (proof.quotes ?? []).map(([place, text]) => make("pre", `${place}\n${text}`)),
+      [make("p", proof.before ?? ""), ...(proof.quotes ?? []).map(([place, text]) => make("pre", `${place}\n${text}`))],
       proof.rules.map(([status, rule, text]) => [
         VERDICTS[status] ?? "not checked",
         `${rule}: ${text}`,

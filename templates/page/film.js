@@ -1,112 +1,105 @@
-// A scene in slow motion: when each message leaves and arrives on the screen, and what is to be seen at any moment of it.
+// A scene in slow motion: when each message leaves and arrives on the screen, and which time of the run is shown meanwhile.
 const SLOW = 500; // a round takes a few milliseconds, and nobody can see that
-const SHORTEST = 430,
-  LONGEST = 1400; // milliseconds on the screen of one message, and of a time in which nothing happens
-const LEAD_IN = 900,
-  LEAD_OUT = 1100,
-  STILL = 2800;
+// In milliseconds on the screen:
+const SHORTEST_MESSAGE = 430;
+const LONGEST_WAIT = 1400;
+const LEAD_IN = 900;
+const DECISION = 1600; // long enough to read that a round is decided, or an election won
+const LEAD_OUT = 1100;
+const STILL = 2800;
+const MAX_AFTERMATH_US = 3e6; // after a moment, time goes on until the next scene, so that election timers run down
 
 class Film {
   constructor(scene) {
     this.scene = scene;
+    this.isRound = scene.kind === "round";
     this.hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
-    this.from = scene.kind === "round" && !this.hasClients ? LEAD_IN : 0;
-    const before = new Map(),
-      later = new Map();
-    const times = [
-      ...new Set([0, ...scene.arrows.flatMap((a) => [a.start, a.end]), ...scene.holds.flatMap((h) => [h.start, h.end])]),
-    ].sort((a, b) => a - b);
-    let ms = this.from,
-      last = times[0];
-    for (const t of times) {
-      const wait = ((t - last) * SLOW) / 1000;
-      ms += wait <= LONGEST ? wait : LONGEST + 180 * Math.log2(wait / LONGEST); // a stalled writer would take minutes
-      before.set(t, ms);
-      last = t;
-      let pause = 0; // what arrives now has to be seen on its way
-      for (const arrow of scene.arrows) if (arrow.end === t) pause = Math.max(pause, SHORTEST - (ms - before.get(arrow.start)));
-      for (const hold of scene.holds)
-        if (hold.end === t && later.has(hold.start)) pause = Math.max(pause, SHORTEST - (ms - later.get(hold.start)));
-      ms += pause;
-      later.set(t, ms);
+    this.from = (this.isRound && !this.hasClients) || scene.kind === "log" ? LEAD_IN : 0;
+    this.arrows = scene.arrows.map((arrow) => ({ ...arrow }));
+    this.holds = scene.holds.map((hold) => ({ ...hold }));
+    this.clock = []; // [milliseconds on the screen, microseconds in the scene]
+    this.decidedAt = Infinity;
+    this.finish = this.layOut();
+    this.length = this.finish + (this.isRound ? LEAD_OUT : STILL);
+    const took = scene.end - scene.start;
+    this.slower = took > 0 && this.arrows.length ? Math.round(((this.finish - this.from) * 100) / took) * 10 : 0;
+  }
+  // Give each arrow and each permission its time on the screen, from `a` to `b`. Returns when the last one ends.
+  layOut() {
+    const { scene, arrows, holds } = this;
+    const spans = [...arrows, ...holds];
+    const times = new Set([0, scene.decisionTime ?? 0, ...spans.flatMap(({ start, end }) => [start, end])]);
+    let ms = this.from;
+    let previous = Math.min(...times);
+    for (const t of [...times].sort((x, y) => x - y)) {
+      const wait = ((t - previous) * SLOW) / 1000;
+      ms += wait <= LONGEST_WAIT ? wait : LONGEST_WAIT + 180 * Math.log2(wait / LONGEST_WAIT); // a stall would take minutes
+      const ending = spans.filter(({ start, end }) => start < t && end === t);
+      ms = Math.max(ms, ...ending.map(({ a }) => a + SHORTEST_MESSAGE));
+      for (const span of ending) span.b = ms;
+      this.clock.push([ms, t - 1], [ms, t]); // the state changes when a message has arrived
+      if (t === 0) this.proposedAt = ms; // clients may have sent before
+      if (t === scene.decisionTime) {
+        this.decidedAt = ms;
+        ms += DECISION;
+      }
+      const instant = arrows.filter(({ start, end }) => start === t && end === t);
+      for (const arrow of instant) Object.assign(arrow, { a: ms, b: ms + SHORTEST_MESSAGE });
+      if (instant.length) ms += SHORTEST_MESSAGE;
+      for (const span of spans) if (span.start === t && span.a === undefined) Object.assign(span, { a: ms, b: ms + 1 });
+      this.clock.push([ms, t]);
+      previous = t;
     }
-    this.arrows = scene.arrows.map((arrow) => ({ ...arrow, a: before.get(arrow.start), b: later.get(arrow.end) }));
-    this.holds = scene.holds.map((hold) => ({
-      ...hold,
-      a: later.get(hold.start),
-      b: Math.max(before.get(hold.end), later.get(hold.start) + 1),
-    }));
-    this.finish = ms;
-    this.asked = before.get(0); // clients may have sent before the round was proposed
-    this.length = scene.arrows.length || scene.holds.length ? ms + LEAD_OUT : STILL;
-    this.slower = scene.end > scene.start ? Math.round(((ms - this.from) * 1000) / (scene.end - scene.start) / 10) * 10 : 0;
+    return ms;
   }
   // The moments at which a message leaves or arrives: the steps for somebody who goes on by hand.
   get steps() {
-    return (this.cachedSteps ??= [
-      ...new Set([0, ...this.arrows.flatMap(({ a, b }) => [a + (b - a) / 2, b]), this.finish + 1]),
-    ].sort((x, y) => x - y));
+    const moments = [0, ...this.arrows.flatMap(({ a, b }) => [a + (b - a) / 2, b]), this.finish + 1];
+    return (this.cachedSteps ??= [...new Set(moments)].sort((x, y) => x - y));
   }
-
-  look(ms) {
-    const { scene } = this,
-      was = run.at(scene.start - 1),
-      now = scene.kind === "round" ? run.at(scene.start) : run.at(scene.end);
-    const arrived = (kinds) => this.arrows.filter((arrow) => kinds.includes(arrow.kind) && arrow.b <= ms);
-    const look = {
-      ...now,
-      stage: scene.kind === "round" && ms < this.asked ? "before" : "under way",
-      votes: new Set(),
-      refused: new Set(),
-      writer: null,
-      again: false,
-      candidates: [],
-      isDecided: false,
-      isWritten: false,
-      flying: this.arrows.filter((arrow) => arrow.a <= ms && ms < arrow.b && arrow.from !== arrow.to),
-      coming: null,
+  // The time of the run that is shown after so many milliseconds.
+  timeAt(ms) {
+    const { scene, clock } = this;
+    if (ms >= this.finish) {
+      const end = Math.max(scene.end, scene.start + clock.at(-1)[1]);
+      if (this.isRound) return end;
+      const next = run.scenes[after(run.scenes, scene.start)]?.start ?? run.end + 1;
+      const aftermath = Math.max(0, Math.min(MAX_AFTERMATH_US, next - 1 - end));
+      return end + (aftermath * (ms - this.finish)) / (this.length - this.finish);
+    }
+    const index = clock.findLastIndex(([at]) => at <= ms);
+    if (index < 0) return scene.start + clock[0][1];
+    const [[ms1, t1], [ms2, t2]] = [clock[index], clock[index + 1]];
+    return scene.start + t1 + (Math.max(0, t2 - t1) * (ms - ms1)) / (ms2 - ms1);
+  }
+  // What is to be seen: the state of the cluster, and how far the messages of this scene have come.
+  look(ms, t = this.timeAt(ms)) {
+    const { scene } = this;
+    const senders = (...kinds) => this.arrows.filter(({ kind, b }) => kinds.includes(kind) && b <= ms).map(({ from }) => from);
+    const isProposed = ms >= this.proposedAt;
+    const proposers = this.isRound ? [scene.leader] : scene.nodes;
+    const showsVotes = isProposed && this.arrows.length && ms < this.length;
+    const holder = this.holds.find(({ a, b }) => a <= ms && ms < b);
+    return {
+      ...states.at(t),
+      t,
+      isProposed,
+      votes: new Set(showsVotes ? [...proposers, ...senders("vote", "late", "elects")] : []),
+      refused: new Set(showsVotes ? senders("refusal") : []),
+      writer: holder?.node ?? null,
+      isRetry: holder?.attempt > 0,
+      nextWriter: ms >= this.decidedAt + DECISION ? (this.holds.find(({ a }) => a > ms)?.node ?? null) : null,
+      isDecided: ms >= this.decidedAt,
+      isWritten: scene.state === "written" && ms >= Math.max(this.from, ...this.holds.map(({ b }) => b)),
+      isFinished: ms >= this.finish,
+      flying: this.arrows.filter(({ a, b, from, to }) => a <= ms && ms < b && from !== to),
+      coming: this.isRound && ms < this.from ? ms / this.from : null,
     };
-    if (scene.kind === "round") {
-      look.leader = scene.leader ?? look.leader;
-      look.term = scene.term || look.term;
-      if (ms >= this.asked && scene.leader !== null) look.votes.add(scene.leader);
-      for (const arrow of arrived(["vote", "late"])) look.votes.add(arrow.from);
-      for (const arrow of arrived(["refusal"])) look.refused.add(arrow.from);
-      const holder = this.holds.find((hold) => hold.a <= ms && ms < hold.b);
-      look.writer = holder?.node ?? null;
-      look.again = (holder?.attempt ?? 0) > 0;
-      look.nextWriter = this.holds.some((hold) => hold.b <= ms) ? this.holds.find((hold) => hold.a > ms) : null;
-      look.isDecided =
-        scene.state !== "open" &&
-        (look.votes.size > run.nodes >> 1 ||
-          this.holds.some((hold) => hold.a <= ms) ||
-          (!this.holds.length && ms >= this.finish));
-      look.isWritten = scene.state === "written" && ms >= Math.max(this.from, ...this.holds.map((hold) => hold.b));
-      look.coming = ms < this.from && !this.hasClients ? ms / this.from : null;
-    } else if (scene.kind === "election") {
-      for (const arrow of arrived(["elects"])) look.votes.add(arrow.from);
-      for (const node of scene.nodes) look.votes.add(node);
-      look.isDecided = scene.isWon && (look.votes.size > run.nodes >> 1 || ms >= this.finish);
-      look.leader = look.isDecided ? scene.nodes[0] : null;
-      look.term = scene.term;
-      look.candidates = look.isDecided ? [] : scene.nodes;
-    } else if (scene.kind === "down") scene.wasLeader = was.leader === scene.nodes[0];
-    const reached = new Set([...look.votes, ...arrived(["ballot", "asks", "leads"]).map((arrow) => arrow.to)]);
-    const since = scene.arrows.length || scene.kind === "round" ? scene.start - 1 : scene.end;
-    look.nodes = Array.from({ length: run.nodes }, (_, node) => {
-      const own = run.progress(node, since);
-      if (!reached.has(node)) return own;
-      return {
-        term: Math.max(own.term, scene.term),
-        last: scene.kind === "round" && scene.isOnDiskOf(node) ? scene.number : own.last,
-      };
-    });
-    return look;
   }
-  // How many of a round's messages are in the file by now.
+  // How many of a round's turns are in the file by now.
   entered(ms) {
-    if (ms >= this.finish) return Infinity;
-    return this.holds.filter((hold) => hold.b <= ms).reduce((most, hold) => Math.max(most, hold.upto + 1), 0);
+    if (ms >= this.finish && this.scene.state === "written") return Infinity;
+    return Math.max(0, ...this.holds.filter(({ b }) => b <= ms).map(({ upto }) => upto + 1));
   }
 }
 const filmOf = (scene) => (scene.film ??= new Film(scene));

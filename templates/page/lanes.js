@@ -192,7 +192,7 @@ const lanes = {
       for (const hold of round.holds) {
         const x = this.x(round.start + hold.start);
         const wide = Math.max(1.5, this.x(round.start + hold.end) - x);
-        this.box(ink.pen, hold.sure ? 0.6 : 0.3, x, this.y(hold.node) - 6, wide, 12);
+        this.box(ink.pen, hold.sure ? 0.6 : 0.3, x, this.y(hold.lane) - 6, wide, 12);
       }
     for (const arrow of round.arrows) this.arrow(arrow, round.start);
     for (const [t, lane, kind] of round.marks) this.mark(kind, round.start + t, lane, 3.5);
@@ -202,13 +202,13 @@ const lanes = {
       x = this.x(moment.start);
     if (isNear) for (const arrow of moment.arrows) this.arrow(arrow, moment.start);
     if (moment.isWon) {
-      const lane = moment.nodes[0];
+      const lane = moment.lanes[0];
       this.mark("leader", moment.end, lane, 6);
       const left = Math.min(this.width - 56, this.x(moment.end) + 4);
       this.label(ink.gold, "left", `term ${moment.term}`, left, this.y(lane) - this.high * 0.3);
-    } else if (moment.kind !== "resumed") {
+    } else {
       const color = moment.kind === "heal" || moment.kind === "up" ? ink.vote : ink.fault;
-      for (const lane of moment.nodes) this.label(color, "center", SIGNS[moment.kind] ?? "•", x, this.y(lane));
+      for (const lane of moment.lanes) this.label(color, "center", SIGNS[moment.kind] ?? "•", x, this.y(lane));
     }
   },
   arrow(arrow, zero) {
@@ -216,8 +216,8 @@ const lanes = {
     const { pen } = this,
       a = this.x(zero + arrow.start),
       b = this.x(zero + arrow.end),
-      p = this.y(arrow.from),
-      q = this.y(arrow.to),
+      p = this.y(arrow.lane),
+      q = this.y(arrow.toLane),
       angle = Math.atan2(q - p, b - a);
     pen.strokeStyle = pen.fillStyle = this.ink[HUES[arrow.kind]];
     pen.setLineDash(DASHES[arrow.kind] ?? []);

@@ -2,6 +2,7 @@
 function setText(id, text) {
   if ($(id).textContent !== text) $(id).textContent = text;
 }
+const MAX_BEHIND_MS = 12000; // behind the cluster, the page still calls itself live
 const player = {
   scene: null,
   ms: 0,
@@ -9,6 +10,7 @@ const player = {
   speed: 1,
   look: null,
   lost: "",
+  problem: "",
   noticeUntil: 0,
   view: "ring",
   isAsked: false,
@@ -21,6 +23,8 @@ const player = {
   },
   show(scene, ms = 0) {
     Object.assign(this, { scene, ms });
+    if (scene?.kind === "round" && scene.number === this.wanted) this.wanted = null;
+    presenter.announce();
     this.ask();
   },
   start() {
@@ -28,25 +32,28 @@ const player = {
   },
   frame(now) {
     this.isAsked = false;
-    const passed = Math.min(100, now - this.last);
+    const passed = Math.max(0, Math.min(100, now - this.last));
     this.last = now;
     if (!this.scene) {
-      setText("say", run.nodes ? "Nothing has happened yet." : "This run has no votes.");
+      setText("say", this.problem || (data.live ? "Reading the vote logs …" : "This run has no votes."));
       return;
     }
     const film = filmOf(this.scene);
     if (this.playing) {
       this.ms += passed * this.speed;
-      if (this.ms >= film.length && !this.advance(film)) this.ms = film.length;
       this.ask();
     }
+    const patience = presenter.isFollowed && presenter.view ? 800 : 0; // the presenter's choice of the next scene comes first
+    lesson.watch(this.scene, this.ms >= film.length);
+    if (this.playing && this.ms >= film.length + patience && !this.advance(film)) this.ms = film.length + patience;
     this.draw(now);
   },
   // Where the run would be by now had it not been slowed down. Rounds in between are left out, but nothing else.
   advance(film) {
     const place = run.scenes.indexOf(this.scene),
       target = this.scene.start + film.length * 1000;
-    let next = run.scenes.findIndex((scene, i) => i > place && (scene.kind !== "round" || scene.start >= target));
+    const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wanted;
+    let next = run.scenes.findIndex((scene, i) => i > place && isNeeded(scene));
     if (next < 0 && place < run.scenes.length - 1 && (!data.live || performance.now() - this.heard > 1500))
       next = run.scenes.length - 1;
     if (next < 0) {
@@ -64,53 +71,54 @@ const player = {
     filePanel.was = "";
     const { scene } = this;
     if (!scene) this.start();
-    else if (!run.scenes.includes(scene)) {
-      this.scene =
-        run.scenes.find((one) => one.kind === scene.kind && one.start === scene.start && one.term === scene.term) ??
-        run.sceneAt(scene.start);
-    }
+    else if (!run.scenes.includes(scene)) this.scene = run.findScene(scene);
     const effect =
       this.before &&
-      run.moments.find(
-        (moment) => moment.start >= this.before.end - 1e6 && !this.before.moments.has(moment.kind + moment.start),
-      );
+      run.moments.find((moment) => moment.start >= this.before.end - 1e6 && !this.before.starts.has(moment.start));
     if (effect) {
       this.noticeUntil = 0;
       this.goTo(effect);
       this.toggle(true);
     }
-    const followed = this.wanted && run.rounds.find((round) => round.number >= this.wanted);
-    if (followed) {
-      this.wanted = null;
-      this.goTo(followed);
-      this.toggle(true);
-    }
+    this.jumpToWanted();
     this.ask();
   },
+  // Go to the round of the viewer's own message, unless that would skip something other than rounds.
+  jumpToWanted() {
+    const round = this.wanted && run.rounds.find(({ number }) => number === this.wanted);
+    if (!round || this.before) return;
+    const isShowingMoment = this.scene.kind !== "round" && this.ms < filmOf(this.scene).length;
+    const wouldSkip = run.moments.some(({ start }) => this.scene.start < start && start < round.start);
+    if (this.playing && round.start > this.scene.start && (isShowingMoment || wouldSkip)) return;
+    this.goTo(round);
+    this.toggle(true);
+  },
   draw(now) {
-    const { scene } = this,
-      film = filmOf(scene),
-      ms = Math.min(this.ms, film.length),
-      look = (this.look = film.look(ms)),
-      t = scene.start + this.timeAt(film, ms);
-    if (this.view === "ring") ring.draw(scene, film, ms, look);
-    else {
+    const { scene } = this;
+    const film = filmOf(scene);
+    const ms = Math.min(this.ms, film.length);
+    const isLast = scene === run.scenes.at(-1);
+    const isPresent = Boolean(data.live) && this.playing && isLast && ms >= film.length;
+    const look = isPresent ? film.look(ms, run.end) : film.look(ms);
+    this.look = look;
+    if (this.view === "ring") {
+      ring.draw(scene, ms, look, this.isLive(film));
+      logs.draw(look);
+    } else {
       if (this.playing && lanes.follows && this.shownScene !== scene) lanes.around(scene);
-      lanes.draw(scene, t);
+      lanes.draw(scene, look.t);
     }
     this.shownScene = scene;
-    bar.draw(t);
+    bar.draw(look.t);
     filePanel.draw(scene, film, ms);
-    const isIdle = data.live && this.playing && ms >= film.length && scene === run.scenes.at(-1);
-    const canVote = run.nodes - look.off.size > run.nodes >> 1 && (look.leader !== null || data.live?.isForeign),
-      idle = `Nothing to vote on. ${acts.can ? "Write a message, or break something." : "Waiting for the next message."}`;
-    if (now > this.noticeUntil) setText("say", isIdle && canVote ? idle : sentence(scene, look));
+    if (now > this.noticeUntil) setText("say", this.problem || (isPresent ? describePresent : describeScene)(scene, look));
     this.status(film);
-    Object.assign(document.body.dataset, { ready: "yes", scene: scene.kind, round: scene.number ?? "", ms: Math.round(ms) });
+    const progress = { scene: scene.kind, round: scene.number ?? "", ms: Math.round(ms), present: isPresent };
+    Object.assign(document.body.dataset, { ready: "yes", ...progress });
   },
-  timeAt(film, ms) {
-    const share = film.finish > film.from ? Math.max(0, Math.min(1, (ms - film.from) / (film.finish - film.from))) : 0;
-    return share * (film.scene.end - film.scene.start);
+  isLive(film) {
+    const behind = (run.end - this.scene.start) / 1000 - film.length;
+    return this.playing && (behind < MAX_BEHIND_MS || this.scene === run.scenes.at(-1));
   },
   status(film) {
     const place = this.scene.kind === "round" ? after(run.rounds, this.scene.start) - 1 : -1,
@@ -126,25 +134,30 @@ const player = {
     ]
       .filter(Boolean)
       .join(", ");
-    const about = `${run.nodes} node${run.nodes === 1 ? "" : "s"}${data.live?.isForeign && this.look.leader === null ? " of your own" : this.look.leader === null ? ", no leader" : `, node ${this.look.leader} leads term ${this.look.term}`}`;
-    setText("about", about);
+    setText("about", this.look.summary);
     if (!data.live) return;
-    const behind = Math.max(0, run.end - this.scene.start - film.length * 1000) / 1e6,
-      button = $("now"),
-      isLive = behind < 12 && this.playing;
-    button.hidden = false;
-    button.className = this.lost ? "lost" : isLive ? "" : "behind";
-    setText("now", this.lost || (isLive ? "live" : "go live"));
+    const trouble = this.lost || (this.problem && "no contact") || (states.at(run.end).isDown && "cluster down");
+    const position = this.isLive(film) ? "" : "behind";
+    $("now").hidden = false;
+    $("now").className = trouble ? "lost" : position;
+    setText("now", trouble || (position ? "go live" : "live"));
   },
-  notice(text) {
-    this.noticeUntil = performance.now() + 3500;
+  notice(text, duration = 4000) {
+    this.noticeUntil = performance.now() + duration;
     setText("say", text);
-    setTimeout(() => this.ask(), 3600);
+    setTimeout(() => this.ask(), duration + 100);
+  },
+  setSpeed(speed) {
+    this.speed = speed;
+    $("speed").value = speed;
+    presenter.announce();
   },
   toggle(playing = !this.playing) {
     this.playing = playing;
     $("play").textContent = playing ? "❚❚" : "▶";
+    if (playing) tip.hide();
     this.last = performance.now();
+    presenter.announce();
     this.ask();
   },
   goTo(scene, ms = 0) {
@@ -179,26 +192,39 @@ const player = {
   },
   // Somebody acts: show the effect as soon as it is logged, without playing out what came before.
   awaitEffect() {
-    this.before = { end: run.end, moments: new Set(run.moments.map((moment) => moment.kind + moment.start)) };
+    this.before = { end: run.end, starts: new Set(run.moments.map((moment) => moment.start)) };
     this.toggle(true);
+    return this.before;
+  },
+  // Returns whether the effect was still awaited.
+  stopAwaiting(awaited) {
+    if (this.before !== awaited) return false;
+    this.before = null;
+    return true;
   },
   follow(round, text) {
     acts.followed = { round, text };
+    if (presenter.isFollowed && presenter.view && !presenter.view.playing) return this.notice(`Written, in round ${round}.`);
     this.wanted = round;
     this.refresh();
   },
 };
 
 // --- the controls ---
-$("play").onclick = () => player.toggle();
-$("back").onclick = () => player.step(-1);
-$("next").onclick = () => player.step(1);
-$("now").onclick = () => player.goLive();
-$("speed").onchange = () => {
-  player.speed = Number($("speed").value);
+const byViewer = (act) => () => {
+  presenter.stopFollowing();
+  act();
 };
+$("play").onclick = byViewer(() => player.toggle());
+$("back").onclick = byViewer(() => player.step(-1));
+$("next").onclick = byViewer(() => player.step(1));
+$("now").onclick = byViewer(() => player.goLive());
+$("speed").onchange = byViewer(() => player.setSpeed(Number($("speed").value)));
+$("help").onclick = () => $("guide").showModal();
 function showView(name) {
   player.view = name;
+  document.body.dataset.view = name;
+  presenter.announce();
   $("ring").style.display = name === "ring" ? "" : "none";
   $("lanes").hidden = name !== "lanes";
   $("as-ring").setAttribute("aria-pressed", String(name === "ring"));
@@ -206,8 +232,8 @@ function showView(name) {
   resized();
   if (name === "lanes" && player.scene) lanes.around(player.scene);
 }
-$("as-ring").onclick = () => showView("ring");
-$("as-lanes").onclick = () => showView("lanes");
+$("as-ring").onclick = byViewer(() => showView("ring"));
+$("as-lanes").onclick = byViewer(() => showView("lanes"));
 const prefers = matchMedia("(prefers-color-scheme: dark)");
 function theme(name) {
   document.documentElement.dataset.theme = name;
@@ -225,7 +251,8 @@ function resized() {
 new ResizeObserver(resized).observe($("stage"));
 document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  if (event.target.closest("input, select, dialog, #menu") && event.key !== "Escape") return;
+  if (event.target.closest("dialog")) return;
+  if (event.target.closest("input, select, #menu") && event.key !== "Escape") return;
   const isOnLanes = event.target === lanes.canvas;
   const act = {
     " ": () => player.toggle(),
@@ -243,15 +270,18 @@ document.addEventListener("keydown", (event) => {
       tip.hide();
     },
   }[event.key];
-  if (act && !(event.key === " " && event.target.closest("button"))) {
-    event.preventDefault();
-    act();
-  }
+  if (!act) return;
+  event.preventDefault();
+  if (event.key !== "Escape") presenter.stopFollowing();
+  act();
+});
+// Space always pauses. It must not also press the button that was clicked last, which Firefox does when the key comes up.
+document.addEventListener("keyup", (event) => {
+  if (event.key === " " && !event.target.closest("input, select, dialog, #menu")) event.preventDefault();
 });
 
 $("title").textContent = document.title = data.title;
 theme(prefers.matches ? "dark" : "light");
-ring.build();
 lanes.size();
 bar.size();
 if (data.path) $("path").textContent = data.path;
@@ -265,4 +295,4 @@ if (wanted) {
   if (round) player.goTo(round);
 }
 if (data.live) connect(data.live);
-window.votesync = { run, player, lanes, ring, filmOf }; // for scripts, and for tests
+window.votesync = { run, states, player, lanes, ring, filmOf }; // for scripts, and for tests

@@ -37,153 +37,157 @@ const TRAVELLERS = {
 Object.assign(TRAVELLERS, { late: TRAVELLERS.vote, elects: TRAVELLERS.vote, pass: TRAVELLERS.grant, ack: TRAVELLERS.written });
 const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
+const classOfTraveller = (kind) => (kind === "leads" ? "leads-message" : kind);
+const PROCESS_LABELS = { down: "down", paused: "frozen", unknown: "unknown" };
+const MAX_SIGNS = 6; // on links; with more faults, they would cover each other
+
+function labelOf(id, look) {
+  const node = look.nodes[id];
+  if (node.process !== "running") return PROCESS_LABELS[node.process];
+  if (node.role === "follower" && look.voters.length && !look.voters.includes(id)) return "joining";
+  return node.role ?? (data.live?.isForeign ? "" : "unknown");
+}
+
 const ring = {
   svg: $("ring"),
-  places: [],
-  nodes: [],
+  members: [],
+  places: [], // by node
+  nodes: new Map(),
   links: new Map(),
   dots: [],
   size: 46,
-  build() {
+  build(members) {
+    Object.assign(this, { members, nodes: new Map(), links: new Map(), dots: [] });
     this.svg.replaceChildren();
-    this.wires = shape("g", {}, this.svg);
+    const wires = shape("g", {}, this.svg);
     this.trails = shape("g", {}, this.svg);
-    this.seats = shape("g", {}, this.svg);
-    this.flight = shape("g", { "pointer-events": "none" }, this.svg);
-    for (let a = 0; a < run.nodes; a++)
-      for (let b = a + 1; b < run.nodes; b++) {
-        const g = shape("g", { class: "link", "data-link": `${a}-${b}` }, this.wires);
-        this.links.set(`${a}-${b}`, {
-          g,
-          a,
-          b,
-          wire: shape("line", { class: "wire" }, g),
-          touch: shape("line", { class: "touch" }, g),
-          sign: shape("text", { class: "sign" }, g, ""),
-        });
-      }
-    this.nodes = Array.from({ length: run.nodes }, (_, id) => {
-      const g = shape("g", { class: "node", tabindex: 0, role: "button", "data-node": id }, this.seats);
-      return {
-        g,
-        halo: shape("circle", { class: "halo" }, g),
-        body: shape("circle", { class: "body" }, g),
-        crown: shape("path", { class: "crown", d: CROWN }, g),
-        id: shape("text", { class: "id" }, g, id),
-        role: shape("text", { class: "role" }, g, ""),
-        log: shape("g", { class: "log" }, g),
-        badge: shape("g", {}, g),
-        was: "",
-      };
-    });
+    const bodies = shape("g", {}, this.svg);
+    this.flight = shape("g", { class: "flight" }, this.svg);
+    for (const a of members) for (const b of members) if (a < b) this.links.set(`${a}-${b}`, this.buildLink(a, b, wires));
+    for (const id of members) this.nodes.set(id, this.buildNode(id, bodies));
     this.measure();
   },
+  buildLink(a, b, parent) {
+    const g = shape("g", { class: "link", "data-link": `${a}-${b}` }, parent);
+    const wire = shape("line", { class: "wire" }, g);
+    return { g, a, b, wire, touch: shape("line", { class: "touch" }, g), sign: shape("text", { class: "sign" }, g, "") };
+  },
+  buildNode(id, parent) {
+    const g = shape("g", { class: "node", tabindex: 0, role: "button", "data-node": id }, parent);
+    return {
+      g,
+      halo: shape("circle", { class: "halo" }, g),
+      body: shape("circle", { class: "body" }, g),
+      timer: shape("circle", { class: "timer", pathLength: 1, transform: "rotate(-90)" }, g),
+      crown: shape("path", { class: "crown", d: CROWN }, g),
+      id: shape("text", { class: "id" }, g, id),
+      term: shape("text", { class: "term" }, g, ""),
+      role: shape("text", { class: "role" }, g, ""),
+      badge: shape("g", {}, g),
+      letter: shape("g", { class: "send waiting" }, g),
+      fault: shape("text", { class: "sign" }, g, ""),
+      drawn: "",
+    };
+  },
   measure() {
-    const width = this.svg.clientWidth || 800,
-      height = this.svg.clientHeight || 500,
-      n = run.nodes;
+    const width = this.svg.clientWidth || 800;
+    const height = this.svg.clientHeight || 500;
+    const count = this.members.length;
     this.svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
-    const room = Math.min(width * 0.82, height);
-    this.size = Math.max(13, Math.min(58, room * (n <= 5 ? 0.115 : 0.115 * (5 / n) ** 0.7)));
-    const across = Math.min(width / 2 - this.size - 26, height * 0.68),
-      up = height / 2 - this.size - 36;
-    this.places = Array.from({ length: n }, (_, i) => {
-      const angle = (2 * Math.PI * i) / n - Math.PI / 2;
-      return n === 1 ? [width / 2, height / 2] : [width / 2 + across * Math.cos(angle), height / 2 + 8 + up * Math.sin(angle)];
+    const r = Math.max(9, Math.min(58, Math.min(width, height) * 0.1 * Math.min(1, 5 / count) ** 0.85));
+    this.size = r;
+    this.fontSize = Math.max(11, Math.min(17, r * 0.36));
+    const left = Math.max(r * 1.2 + 4, this.fontSize * 3.1);
+    const top = r * 1.5 + 8;
+    const bottom = r + this.fontSize * 1.4 + 8;
+    const angles = this.members.map((_, index) => (2 * Math.PI * index) / count - Math.PI / 2);
+    const lowest = Math.max(0.5, ...angles.map(Math.sin));
+    const up = Math.min((height - top - bottom) / (1 + lowest), width * 0.6);
+    const across = Math.min(width / 2 - left, up * 1.45);
+    const middle = (height + top - bottom + up * (1 - lowest)) / 2;
+    this.places = [];
+    this.members.forEach((id, index) => {
+      const place = [width / 2 + across * Math.cos(angles[index]), middle + up * Math.sin(angles[index])];
+      this.places[id] = count === 1 ? [width / 2, height / 2] : place;
     });
     for (const { a, b, wire, touch, sign } of this.links.values()) {
       const [[x1, y1], [x2, y2]] = [this.places[a], this.places[b]];
       set(wire, { x1, y1, x2, y2 });
       set(touch, { x1, y1, x2, y2 });
-      set(sign, { x: x1 + (x2 - x1) * 0.42, y: y1 + (y2 - y1) * 0.42 + 6 });
+      set(sign, { x: (x1 + x2) / 2, y: (y1 + y2) / 2 + 6 });
     }
+    for (const [id, node] of this.nodes) this.placeNode(node, id);
+  },
+  placeNode(node, id) {
     const r = this.size;
-    this.nodes.forEach((node, i) => {
-      node.g.setAttribute("transform", `translate(${this.places[i].join(" ")})`);
-      set(node.body, { r });
-      set(node.halo, { r: r + 11 });
-      set(node.crown, { transform: `translate(0 ${-r - 5}) scale(${Math.max(0.5, r / 50)})` });
-      set(node.id, { y: r * (r < 28 ? 0.24 : 0.12), "font-size": r * 0.74 });
-      set(node.role, { y: r + Math.max(14, r * 0.5), "font-size": Math.max(11, Math.min(15, r * 0.28)) });
-      set(node.badge, { transform: `translate(${r * 0.76} ${-r * 0.76}) scale(${Math.max(0.6, r / 48)})` });
-      node.was = "";
-    });
+    const scale = Math.max(0.55, r / 48);
+    node.g.setAttribute("transform", `translate(${this.places[id].join(" ")})`);
+    set(node.body, { r });
+    set(node.halo, { r: r * 1.14, "stroke-width": r * 0.14 });
+    set(node.timer, { r: r * 1.13, "stroke-width": Math.max(3, r * 0.14) });
+    set(node.crown, { transform: `translate(0 ${-r - 4}) scale(${r / 50})` });
+    set(node.id, { y: r * 0.1, "font-size": r * 0.74 });
+    set(node.term, { y: r * 0.58, "font-size": Math.max(9, r * 0.33) });
+    set(node.role, { y: r * 1.1 + this.fontSize + 2, "font-size": this.fontSize });
+    set(node.badge, { transform: `translate(${r * 0.8} ${-r * 0.72}) scale(${scale})` });
+    set(node.letter, { transform: `translate(${-r * 0.82} ${-r * 0.72}) scale(${scale * 1.25})` });
+    set(node.fault, { x: r * 0.95, y: r * 0.85 });
+    node.drawn = "";
   },
   // --- one frame ---
-  draw(scene, film, ms, look) {
-    for (const { g, a, b, sign } of this.links.values()) {
-      const fault = look.links.get(`${a}-${b}`),
-        name = fault === "cut" ? "cut" : fault ? "slow" : look.off.has(a) || look.off.has(b) ? "apart" : "";
-      if (acts.can && !g.hasAttribute("tabindex"))
-        set(g, { tabindex: 0, role: "button", "aria-label": `Link between nodes ${a} and ${b}` });
-      const classes = `link ${name} ${acts.can ? "can" : ""}`;
-      if (g.getAttribute("class") !== classes) {
-        g.setAttribute("class", classes);
-        sign.textContent = name === "cut" ? "✕" : name === "slow" && look.links.size <= 4 ? fault : "";
-      }
-    }
-    this.nodes.forEach((node, id) => this.drawNode(node, id, scene, look));
+  draw(scene, ms, look, isPresent) {
+    if (look.members.join() !== this.members.join()) this.build(look.members);
+    for (const [name, link] of this.links) this.drawLink(link, look.links[name], look);
+    const waitingAt = isPresent ? messages.waiting.map(({ node }) => node) : [];
+    for (const [id, node] of this.nodes) this.drawNode(node, id, look, waitingAt.includes(id));
     this.fly(look, scene, ms);
   },
-  roleOf(id, scene, look) {
-    if (look.off.has(id)) return look.off.get(id) === "down" ? "off" : "frozen";
-    if (look.writer === id) return "writes";
-    if (look.candidates.includes(id)) return "asks for votes";
-    if (look.leader === id)
-      return scene.kind === "round" && !look.isDecided && look.stage !== "before" ? "waits for votes" : "leads";
-    const isCutOff = look.links.get([id, look.leader].sort((a, b) => a - b).join("-")) === "cut";
-    if (isCutOff || (look.leader === null && !data.live?.isForeign)) return "waits for a leader";
-    return look.skewed.has(id) ? "wrong clock" : "";
+  drawLink({ g, a, b, sign }, fault, look) {
+    let condition = "";
+    if (fault) condition = fault === "cut" ? "cut" : "slow";
+    else if ([a, b].some((id) => look.nodes[id].process !== "running")) condition = "apart";
+    if (acts.can && !g.hasAttribute("tabindex"))
+      set(g, { tabindex: 0, role: "button", "aria-label": `Link between nodes ${a} and ${b}` });
+    const classes = `link ${condition} ${acts.can ? "can" : ""}`;
+    if (g.getAttribute("class") !== classes) g.setAttribute("class", classes);
+    const text = condition === "cut" && Object.keys(look.links).length <= MAX_SIGNS && this.size > 30 ? "✕" : "";
+    if (sign.textContent !== text) sign.textContent = text;
   },
-  drawNode(node, id, scene, look) {
-    const state = look.off.get(id),
-      leads = look.leader === id,
-      asks = look.candidates.includes(id),
-      writes = look.writer === id;
-    const { term, last } = look.nodes[id],
-      role = this.roleOf(id, scene, look);
-    const voted = look.votes.has(id) ? "vote" : look.refused.has(id) ? "refusal" : "",
-      round = scene.kind === "round" ? scene.number : (run.roundBefore(scene.start)?.number ?? 0);
-    const is = [state, leads, asks, writes, role, voted, last, round, term, scene.kind, look.isWritten].join();
-    if (is === node.was) return; // most frames change no node
-    node.was = is;
-    const classes = { off: state === "down", frozen: state === "paused", leading: leads, standing: asks };
+  drawNode(node, id, look, hasWaitingMessage) {
+    const { process, role, term, timer, fault } = look.nodes[id];
+    node.timer.style.display = timer === null ? "none" : "";
+    if (timer !== null) node.timer.setAttribute("stroke-dasharray", `${timer} 1`);
+    const label = labelOf(id, look);
+    const leads = look.leaders.includes(id);
+    const writes = look.writer === id;
+    let badge = look.refused.has(id) ? "refusal" : "";
+    if (look.votes.has(id)) badge = "vote";
+    const key = [process, role, term, label, leads, writes, badge, fault, hasWaitingMessage].join();
+    if (key === node.drawn) return; // most frames change no node
+    node.drawn = key;
+    const classes = { off: process === "down", frozen: process === "paused", leading: leads, standing: label === "candidate" };
     for (const name in classes) node.g.classList.toggle(name, classes[name]);
-    node.g.setAttribute("aria-label", `Node ${id}${role ? `, ${role}` : ""}, term ${term}`);
+    node.g.classList.toggle("silent", process === "unknown");
+    node.g.setAttribute("aria-label", `Node ${id}, ${label || "running"}, term ${term ?? "unknown"}`);
     node.crown.style.display = leads ? "" : "none";
     node.halo.style.display = writes ? "" : "none";
-    const labels = this.size < 20 ? [] : [role, term && state !== "down" ? `term ${term}` : ""].filter(Boolean);
-    const rows = this.svg.clientWidth < 600 ? labels : [labels.join(" · ")]; // one long row would run off a phone
-    node.role.replaceChildren(...rows.map((text, row) => shape("tspan", { x: 0, dy: row ? "1.15em" : 0 }, null, text)));
+    node.role.textContent = this.size < 13 ? "" : label;
+    const word = this.size < 24 || term > 999 ? "t" : "term ";
+    node.term.textContent = this.size < 13 || (term === null && data.live?.isForeign) ? "" : `${word}${term ?? "?"}`;
+    node.fault.textContent = fault ? "⚡" : "";
     node.badge.replaceChildren();
-    if (voted) TRAVELLERS[voted](shape("g", { class: voted }, node.badge));
-    this.drawLog(node, round, last, scene.kind === "round" && !look.isWritten);
-  },
-  // The end of its log: a square a round, filled if the node has it on disk.
-  drawLog(node, round, last, isUnderWay) {
-    node.log.replaceChildren();
-    if (this.size < 28 || (data.live?.isForeign && !last)) return;
-    const many = 4,
-      side = this.size * 0.17,
-      step = side * 1.35,
-      left = -(many * step - side * 0.35) / 2,
-      top = this.size * 0.38;
-    const end = run.rounds.findLastIndex((one) => one.number <= round) + 1;
-    for (const [k, { number }] of run.rounds.slice(Math.max(0, end - many), end).entries()) {
-      const state = number <= last ? (number === round && isUnderWay ? "has" : "done") : "";
-      shape("rect", { x: left + k * step, y: top, width: side, height: side, rx: 2, class: state }, node.log);
-    }
+    if (badge) TRAVELLERS[badge](shape("g", { class: badge }, node.badge));
+    node.letter.replaceChildren();
+    if (hasWaitingMessage) TRAVELLERS.send(node.letter);
   },
   fly(look, scene, ms) {
-    const flying = look.flying.map((arrow) => ({
-      kind: arrow.kind,
-      ...this.ends(arrow),
-      share: (ms - arrow.a) / (arrow.b - arrow.a),
-      gap: this.size + 6,
-    }));
+    const isShown = (id) => id === null || this.nodes.has(id);
+    const flying = look.flying
+      .filter(({ from, to }) => isShown(from) && isShown(to))
+      .map((arrow) => ({ arrow, kind: arrow.kind, ...this.ends(arrow), share: (ms - arrow.a) / (arrow.b - arrow.a) }));
     if (look.coming !== null)
-      for (const node of new Set(scene.lines.map(([, node]) => node)))
-        flying.push({ kind: "send", ...this.fromOutside(node), share: look.coming, gap: 0 });
+      for (const to of new Set(scene.lines.map(([, node]) => node).filter(isShown)))
+        flying.push({ arrow: { kind: "send", from: null, to }, kind: "send", ...this.fromOutside(to), share: look.coming });
     while (this.dots.length < flying.length) {
       const g = shape("g", {}, this.flight);
       this.dots.push({ g, trail: shape("line", { class: "trail" }, this.trails), kind: "" });
@@ -192,11 +196,13 @@ const ring = {
       const way = flying[i];
       dot.g.style.display = dot.trail.style.display = way ? "" : "none";
       if (!way) return;
+      dot.arrow = way.arrow;
       if (dot.kind !== way.kind) {
         dot.kind = way.kind;
         dot.g.replaceChildren();
+        shape("circle", { class: "target", r: 24 }, dot.g);
         TRAVELLERS[way.kind](dot.g);
-        const name = way.kind === "leads" ? "leads-message" : way.kind;
+        const name = classOfTraveller(way.kind);
         dot.g.setAttribute("class", name);
         dot.trail.setAttribute("class", `trail ${name}`);
       }
@@ -215,18 +221,18 @@ const ring = {
   },
   ends({ from, to }) {
     // clients are no nodes: their messages come from outside, and the answers go there
-    if (from >= run.nodes) return this.fromOutside(to);
-    if (to >= run.nodes) {
+    if (from === null) return this.fromOutside(to);
+    if (to === null) {
       const way = this.fromOutside(from);
-      return { from: way.to, to: way.from };
+      return { from: way.to, to: way.from, gap: 0 };
     }
-    return { from: this.places[from], to: this.places[to] };
+    return { from: this.places[from], to: this.places[to], gap: this.size + 6 };
   },
   fromOutside(node) {
     const [x, y] = this.places[node] ?? [0, 0],
       [cx, cy] = [this.svg.clientWidth / 2, this.svg.clientHeight / 2],
       long = Math.hypot(x - cx, y - cy) || 1;
     const at = (far) => [x + ((x - cx) / long) * far, y + ((y - cy) / long) * far];
-    return { from: at(this.size + 60), to: at(this.size * 0.8) };
+    return { from: at(this.size + 60), to: at(this.size * 0.8), gap: 0 };
   },
 };

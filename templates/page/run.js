@@ -1,4 +1,4 @@
-// The run: its rounds, what happened between them, and what was true at any moment. Times are microseconds from its begin.
+// The run: its rounds, and what happened between them. Times are microseconds from its begin.
 const $ = (id) => document.getElementById(id);
 const set = (element, values) => {
   for (const key in values) element.setAttribute(key, values[key]);
@@ -31,9 +31,19 @@ const data = JSON.parse($("data").textContent);
 const MOST_ROUNDS = 20000; // a page that stays open for days thins out its oldest rounds
 
 const rowsOf = (flat, size) => Array.from({ length: flat.length / size }, (_, i) => flat.slice(i * size, (i + 1) * size));
-const arrowOf = ([kind, from, to, start, took]) => ({ kind: data.kinds[kind], from, to, start, end: start + took });
-const holdOf = ([node, start, took, turn, upto, attempt, sure]) => ({
-  node,
+// An arrow leads from lane to lane. `from` and `to` are the nodes of those lanes, or null for a client.
+const arrowOf = ([kind, lane, toLane, start, took]) => ({
+  kind: data.kinds[kind],
+  lane,
+  toLane,
+  from: run.nodeIds[lane] ?? null,
+  to: run.nodeIds[toLane] ?? null,
+  start,
+  end: start + took,
+});
+const holdOf = ([lane, start, took, turn, upto, attempt, sure]) => ({
+  lane,
+  node: run.nodeIds[lane],
   start,
   end: start + took,
   turn,
@@ -44,20 +54,16 @@ const holdOf = ([node, start, took, turn, upto, attempt, sure]) => ({
 const inFives = (flat) => rowsOf(flat, 5).map(arrowOf);
 
 class Round {
-  constructor([number, start, took, state, leader, term, count, arrows, holds, marks, lines]) {
-    Object.assign(this, { kind: "round", number, start, end: start + took, state, leader, term, count, marks, lines });
+  constructor([number, start, took, state, leader, term, count, arrows, holds, marks, lines, votes]) {
+    Object.assign(this, { kind: "round", number, start, end: start + took, state, leader, term, count, marks, lines, votes });
     this.flat = arrows;
     this.flatHolds = holds;
   }
   get arrows() {
     return (this.unfolded ??= inFives(this.flat));
   }
-  isOnDiskOf(node) {
-    return (
-      node === this.leader ||
-      this.arrows.some((arrow) => arrow.from === node && ["vote", "late"].includes(arrow.kind)) ||
-      this.marks.some(([, lane, , text]) => lane === node && text.startsWith("votes yes"))
-    );
+  get decisionTime() {
+    return this.marks.find(([, , kind]) => kind === "decided")?.[0];
   }
   get holds() {
     return (this.unfoldedHolds ??= rowsOf(this.flatHolds, 7).map(holdOf));
@@ -65,16 +71,18 @@ class Round {
 }
 
 class Moment {
-  constructor([start, took, kind, nodes, term, text, arrows]) {
-    Object.assign(this, { start, end: start + took, kind, nodes, term, text, arrows: inFives(arrows), holds: [] });
-    this.isWon = kind === "election" && text.includes("leads");
+  constructor([start, took, kind, lanes, term, text, arrows]) {
+    Object.assign(this, { start, end: start + took, kind, lanes, term, text, arrows: inFives(arrows), holds: [] });
+    this.nodes = lanes.map((lane) => run.nodeIds[lane]);
+    this.isWon = kind === "election";
+    this.decisionTime = this.arrows.find((arrow) => arrow.kind === "elects")?.end;
   }
 }
 
 const run = {
-  nodes: data.nodes,
-  lanes: data.lanes,
-  began: data.began,
+  nodeIds: [], // by lane
+  lanes: [],
+  began: 0,
   rounds: [],
   moments: [],
   marks: [],
@@ -121,43 +129,25 @@ const run = {
     );
   },
   // Take what the server sends, which is any of these.
-  take({ rows = [], between, violations, end }) {
+  take({ rows = [], states: stateRows, between, violations, lanes, nodes, began, end }) {
+    if (lanes && lanes.length >= this.lanes.length) {
+      const nodeIds = lanes.slice(0, nodes).map((name) => Number(name.split(" ")[1]));
+      Object.assign(this, { lanes, began, nodeIds });
+    }
+    if (stateRows) states.add(stateRows);
     this.add(rows);
     if (between) this.happened(between);
     if (violations) this.broke(violations);
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
     this.end = Math.max(1, this.end, end ?? 0, ...this.scenes.slice(-50).map((scene) => scene.end));
   },
-  // --- what was true at a time ---
+  // A moment may have become another kind since, for instance a tie an election.
+  findScene({ kind, start }) {
+    const candidates = this.scenes.filter((scene) => scene.start === start);
+    return candidates.find((scene) => scene.kind === kind) ?? candidates[0] ?? this.sceneAt(start);
+  },
   sceneAt(t) {
     return this.scenes[Math.max(0, after(this.scenes, t) - 1)];
-  },
-  roundBefore(t) {
-    return this.rounds[after(this.rounds, t) - 1];
-  },
-  // A node's own term and the last round that it voted for. One that is cut off learns of neither.
-  progress(node, t) {
-    const place = after(this.rounds, t),
-      round = this.rounds.slice(Math.max(0, place - 50), place).findLast((one) => one.isOnDiskOf(node));
-    const mark = this.marks.findLast((one) => one.lane === node && one.t <= t);
-    return { term: Math.max(round?.term ?? 0, mark?.term ?? 0), last: round?.number ?? 0 };
-  },
-  at(t) {
-    const off = new Map(),
-      links = new Map(),
-      skewed = new Set();
-    for (const band of this.bands) {
-      if (band.start > t || band.end <= t) continue;
-      if (band.isState) off.set(band.lane, band.kind);
-      if (band.kind === "skew") skewed.add(band.lane);
-      for (const [a, b] of band.links)
-        links.set(a < b ? `${a}-${b}` : `${b}-${a}`, band.kind === "cut" || band.kind === "partition" ? "cut" : band.kind);
-    }
-    const elected = this.moments.findLast((moment) => moment.isWon && moment.end <= t),
-      round = this.roundBefore(t);
-    const isNewer = round && round.leader !== null && (!elected || round.term >= elected.term);
-    const leader = isNewer ? round.leader : elected ? elected.nodes[0] : null;
-    return { off, links, skewed, leader: off.has(leader) ? null : leader, term: isNewer ? round.term : (elected?.term ?? 0) };
   },
 };
 // The place of the first item that starts after `t`.
@@ -171,5 +161,3 @@ const after = (items, t) => {
   }
   return a;
 };
-
-run.take({ ...data, rows: data.rounds });

@@ -13,37 +13,87 @@ const lasted = (us) => {
 };
 const clockText = (us) => new Date((run.began + us / 1e6) * 1000).toLocaleTimeString("en-GB");
 
-const sentences = {
-  round(round, look) {
-    const majority = (run.nodes >> 1) + 1,
-      of = number(run.nodes);
-    if (round.leader === null && !round.arrows.length)
-      return `${first(some(round.count ?? 0, "message"))} ${round.count === 1 ? "is" : "are"} in the file. How these nodes agree is their secret: they log no votes.`;
-    if (look.stage === "before")
-      return `${first(some(round.count ?? 0, "message"))} ${round.count === 1 ? "has" : "have"} come in. Node ${round.leader} collects them for round ${round.number}.`;
-    if (look.isWritten) return `Round ${round.number} is in the file, for good.`;
-    if (look.writer !== null)
-      return look.again
-        ? `Node ${look.writer} has the permission now: the writer before it was silent.`
-        : `Only node ${look.writer} may write now.`;
-    if (look.nextWriter) return `Only node ${look.nextWriter.node} may write now.`; // the permission is on its way there
-    if (look.isDecided)
-      return `${first(number(Math.max(majority, look.votes.size)))} of ${of} have it on disk: round ${round.number} is decided.`;
-    if (look.votes.size > 1)
-      return `${first(number(look.votes.size))} of ${of} have round ${round.number} on disk. ${first(number(majority))} are needed.`;
-    return `Node ${round.leader ?? "?"} proposes round ${round.number} with ${some(round.count ?? 0, "message")}, and asks everybody for a vote.`;
-  },
-  election(moment, look) {
-    const who = first(nodesText(moment.nodes)),
-      needed = (run.nodes >> 1) + 1;
-    if (!moment.isWon) return `${first(moment.text)}.`;
-    if (look.isDecided) return `${who} has ${number(needed)} of ${number(run.nodes)} votes, and leads term ${moment.term}.`;
-    return `${who} has heard of no leader for too long. It asks for votes in term ${moment.term}.`;
-  },
-  down: (moment) =>
-    `Node ${moment.nodes[0]} is down. ${data.live?.isForeign ? "Do the others go on without it?" : moment.wasLeader ? "It was the leader, so nothing can be decided until there is another one." : "The others go on without it, as long as they are a majority."}`,
-  heal: (moment, look) =>
-    `${moment.text.includes("cut") && !look.links.size ? "The network is whole again" : first(moment.text)}.`,
-  violation: (broken) => `A promise is broken: ${broken.text}.`,
-};
-const sentence = (scene, look) => (sentences[scene.kind] ?? ((moment) => `${first(moment.text)}.`))(scene, look);
+const shareOf = (count, look) =>
+  look.voters.length >= count ? `${number(count)} of ${number(look.voters.length)}` : number(count);
+const joinSentences = (...sentences) => sentences.filter(Boolean).join(" ");
+
+function describeRound(round, look) {
+  const messages = round.count === null ? "messages" : some(round.count, "message");
+  const isSingle = round.count === 1;
+  if (round.leader === null && !round.arrows.length)
+    return `${first(messages)} ${isSingle ? "is" : "are"} in the file. How these nodes agree is their secret: they log no votes.`;
+  if (!look.isProposed)
+    return `${first(messages)} ${isSingle ? "has" : "have"} come in. Node ${round.leader} collects ${isSingle ? "it" : "them"} for round ${round.number}.`;
+  if (look.isWritten && (look.isFinished || round.holds.length)) return `Round ${round.number} is in the file, for good.`;
+  if (look.isRetry) return `Node ${look.writer} has the permission now: the writer before it was silent.`;
+  if ((look.writer ?? look.nextWriter) !== null) return `Only node ${look.writer ?? look.nextWriter} may write now.`;
+  if (look.isDecided && !round.votes.length) return `Round ${round.number} is decided.`;
+  if (look.isDecided) return `${first(shareOf(round.votes.length, look))} have it on disk: round ${round.number} is decided.`;
+  if (look.isFinished) return joinSentences(`Node ${round.leader} did not get round ${round.number} decided.`, look.outlook);
+  if (look.votes.size > 1) return `The votes on round ${round.number} come in. It takes a majority.`;
+  return `Node ${round.leader ?? "?"} proposes round ${round.number} with ${messages}, and asks everybody for a vote.`;
+}
+
+function describeElection(moment, look) {
+  const isOver = moment.isWon ? look.isDecided || look.isFinished : look.isFinished;
+  if (isOver) return joinSentences(moment.text, look.leaders.length > 1 ? look.outlook : "");
+  const asks = moment.nodes.length > 1 ? "are candidates, and ask" : "is a candidate, and asks";
+  return `${first(nodesText(moment.nodes))} ${asks} for votes in term ${moment.term}.`;
+}
+
+// The sentences about the state come with it; those about a scene are chosen by how far its film is.
+function describeScene(scene, look) {
+  if (scene.kind === "round") return describeRound(scene, look);
+  if (scene.kind === "election" || scene.kind === "tie") return describeElection(scene, look);
+  if (scene.kind === "violation") return `A promise is broken: ${scene.text}.`;
+  if (scene.kind === "stuck" || scene.kind === "log") return scene.text;
+  return joinSentences(scene.text, look.outlook);
+}
+
+// When everything has been played.
+function describePresent(scene, look) {
+  const waiting = messages.waiting.at(-1);
+  if (waiting) {
+    const isAtNode = waiting.node !== null;
+    const hasNoLeader = isAtNode && look.nodes[waiting.node]?.leader === null && look.nodes[waiting.node].term !== null;
+    const where = isAtNode ? `waits at node ${waiting.node}` : "is on its way";
+    return joinSentences(
+      `A message ${where}${hasNoLeader ? ", which knows no leader" : ""}.`,
+      look.canDecide ? "" : look.outlook,
+    );
+  }
+  if (scene.kind === "violation" || (!look.canDecide && !look.outlook)) return describeScene(scene, look);
+  if (!look.canDecide || look.leaders.length > 1) return joinSentences(scene.text, look.outlook);
+  if (look.outlook) return look.outlook;
+  return `Nothing to vote on. ${acts.can ? "Write a message, or break something." : "Waiting for the next message."}`;
+}
+
+// What a message in flight carries, as lines for a tooltip.
+function describeMessage(arrow, scene) {
+  const name = (node) => (node === null ? "a client" : `node ${node}`);
+  const way = `From ${name(arrow.from)} to ${name(arrow.to)}`;
+  const round = scene.number === undefined ? "a round" : `round ${scene.number}`;
+  const texts = (scene.lines ?? []).slice(0, 5).map(([, , , text]) => `“${text}”`);
+  const logged = scene.marks?.find(([, lane, kind]) => lane === arrow.lane && kind === "vote")?.[3];
+  const vote = [`Term ${scene.term}, ${round}`, logged && `The node ${logged}`];
+  const permission = ["Permission to write", `The receiver may write its part of ${round} into the file`];
+  const [title, ...lines] = {
+    ballot: [
+      "Ballot (AppendEntries)",
+      `Term ${scene.term}, ${round}${scene.count ? `, ${some(scene.count, "message")}` : ""}`,
+      ...texts,
+    ],
+    vote: ["Vote: yes (AppendEntries reply)", ...vote],
+    late: ["Vote: yes, after the decision", ...vote],
+    refusal: ["Vote: no", ...vote],
+    grant: permission,
+    pass: permission,
+    written: ["Report to the leader", `${first(round)} is in the file`],
+    asks: ["Request for a vote (RequestVote)", `The sender wants to lead term ${scene.term}`],
+    elects: ["Vote in an election", `The sender's only vote in term ${scene.term}`],
+    leads: ["First heartbeat (AppendEntries)", `The sender leads term ${scene.term}`],
+    send: ["A client's message", ...texts],
+    ack: ["Acknowledgement", `The message is decided and written, in ${round}`],
+  }[arrow.kind];
+  return [title, way, ...lines];
+}

@@ -8,20 +8,20 @@ from itertools import pairwise
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.run_maker import RunMaker, story, verdict_rows
+from tests.unit.run_maker import EPOCH, RunMaker, story, verdict_rows
 from votesync_cli.app import app
 from votesync_cli.common import Common
 from votesync_cli.insight.timeline.diagram import ARROWS, draw_timeline
 from votesync_cli.insight.timeline.moments import find_moments
 from votesync_cli.insight.timeline.page import MOST_ROUNDS, ShownMessage, assembled, proof, run_data
-from votesync_cli.live.chronicle import GIVEN_UP, SETTLED, Chronicle
-from votesync_cli.live.chronicle import MOST_ROUNDS as MOST_ROWS
-from votesync_cli.live.guard import MOST_TEXT, PAUSE, PER_SECOND, Guard
+from votesync_cli.live.chronicle import GIVEN_UP, MAX_ROUNDS, SETTLED, Chronicle
+from votesync_cli.live.guard import MAX_TEXT, PAUSE, PER_SECOND, Guard
+from votesync_cli.live.log_filter import read_state_lines
 from votesync_cli.live.text import SharedText
 from votesync_cli.live.verb import recorded_page
 from votesync_cli.votes.events import LogReader
 from votesync_cli.votes.recording import deeds_of
-from votesync_cli.votes.sampling import between_rounds, mentions_round
+from votesync_cli.votes.sampling import mentions_round
 
 PARTS = {
     "page.css": "p {}",
@@ -72,11 +72,12 @@ def test_a_row_has_every_message_and_permission_of_its_round():
     picture = draw_timeline(story().recording())
     data = run_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
     row = next(row for row in data["rounds"] if row[0] == 2)
-    number, start, took, state, leader, term, count, arrows, holds, marks, lines = row
+    number, start, took, state, leader, term, count, arrows, holds, marks, lines, votes = row
     assert (number, state, leader, term, count) == (2, "written", 0, 1, 3)
     kinds = [ARROWS[kind] for kind in arrows[::5]]
     assert kinds.count("ballot") == 4
     assert kinds.count("vote") + kinds.count("late") == 4
+    assert len(votes) == 3
     assert holds[::7] == [1, 0, 3]
     assert len(marks) == len([mark for mark in picture.marks if mark.round == 2])
     assert lines == [ShownMessage(1, 1, "1", "hello")]
@@ -109,13 +110,13 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run():
     assert "default-src 'none'" in policy
 
 
-def test_a_verdict_becomes_one_sentence():
-    passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204}]
-    text = "1,204 confirmed messages, each in the file once"
-    assert proof(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")]}
+def test_a_verdict_is_quoted_as_verify_words_it():
+    passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204, "rounds": 2}]
+    text = "The file passes 1 rule (1,204 blocks in 2 rounds)."
+    assert proof(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
-    assert (proof([broken, {"verdict": "FAIL"}]) or {})["text"] == "order: its time is less"
-    assert "once" not in proof(passed[1:])["text"], "without histories, nobody knows"
+    assert proof([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
+    assert proof([{"verdict": "INCONCLUSIVE", "size": 0}])["verdict"] == "INCONCLUSIVE"
     assert proof([]) is None
 
 
@@ -133,7 +134,7 @@ class Listener(Chronicle):
         """Hear what the nodes have logged since the last time."""
         for node, log in self._maker.logs.items():
             for event in log[self._read[node] :]:
-                self.hear(self._reader.read(encode(event), now))
+                self.add_event(self._reader.read(encode(event), now))
             self._read[node] = len(log)
 
 
@@ -182,7 +183,7 @@ def test_a_node_that_was_frozen_by_hand_is_told():
     chronicle = Listener(maker := RunMaker())
     chronicle.listen(0.0)
     row = {"ts": maker.ts, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
-    chronicle.did(deeds_of([json.dumps(row).encode()]))
+    chronicle.set_deeds(deeds_of([json.dumps(row).encode()]), 0.0)
     news = chronicle.take(1.0)
     assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
     assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
@@ -193,7 +194,7 @@ def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
     chronicle.zero = 0
     for second, verb, is_down in ((1, "kill", True), (2, "start", False)):
         rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": verb, "what": "cluster_sync_2"}).encode())
-        chronicle.did(deeds_of(rows))
+        chronicle.set_deeds(deeds_of(rows), second - 1)
         assert [(band[0], band[3], band[6]) for band in chronicle.take(second).between["bands"]] == [(1, "down", is_down)]
 
 
@@ -207,8 +208,8 @@ def test_an_idle_node_dies_when_the_others_lose_it():
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
     maker, chronicle, reader = story(), Chronicle(lambda *_: []), LogReader()
     for log in maker.logs.values():
-        for line in between_rounds(map(encode, log)):
-            chronicle.hear(reader.read(line), is_past=True)
+        for line in read_state_lines(map(encode, log), until=2 * EPOCH):
+            chronicle.add_event(reader.read(line), is_shown=False)
     news = chronicle.take(GIVEN_UP * 2)
     assert news.rows == []
     assert news.between["moments"] == run_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
@@ -232,10 +233,10 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     assert text.closed() == []
     maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
-    chronicle.wrote(text.closed(), 5_000_000)
+    chronicle.add_file_rounds(text.closed(), 5_000_000)
     maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
-    chronicle.wrote(text.closed(), 7_000_000)
+    chronicle.add_file_rounds(text.closed(), 7_000_000)
     rows = chronicle.take(0.0).rows
     assert [(row[0], row[1], row[6]) for row in rows] == [(1, 0, 2), (2, 2_000_000, 1)]
     assert rows[1][10][0].line == 6
@@ -243,13 +244,13 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
 
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
     chronicle = Listener(maker := RunMaker(3))
-    for step in range(2 * MOST_ROWS // 100):
+    for step in range(2 * MAX_ROUNDS // 100):
         for _ in range(100):
             maker.round(0)
         chronicle.listen(float(step))
         chronicle.take(step + 0.9)
     numbers = [row[0] for row in chronicle.rows]
-    assert len(numbers) <= MOST_ROWS
+    assert len(numbers) <= MAX_ROUNDS
     assert numbers[0] < 50
     assert numbers[-100:] == list(range(numbers[-1] - 99, numbers[-1] + 1)), "the latest are complete"
 
@@ -261,7 +262,7 @@ OWN = {"host": "127.0.0.1:8765"}
 
 def guard(*, is_shared: bool = True, now: list[float] | None = None) -> Guard:
     clock = now if now is not None else [0.0]
-    return Guard(frozenset({"127.0.0.1:8765", "localhost:8765"}), "secret", is_shared, lambda: clock[0])
+    return Guard(frozenset({"localhost"}), "secret", is_shared, lambda: clock[0])
 
 
 @pytest.mark.parametrize(
@@ -271,7 +272,12 @@ def guard(*, is_shared: bool = True, now: list[float] | None = None) -> Guard:
         ({"host": "LOCALHOST:8765", "origin": "http://localhost:8765"}, True),
         ({}, False),
         ({"host": "evil.example:8765"}, False),  # a name that its owner has pointed at this machine
-        ({"host": "127.0.0.1"}, False),
+        ({"host": "127.0.0.1", "origin": "http://127.0.0.1"}, True),  # --port 80
+        ({"host": "localhost:9000", "origin": "http://localhost:9000"}, True),  # ssh -L 9000:localhost:8765
+        ({"host": "[::1]:9000"}, True),
+        ({"host": "192.168.1.20:8765"}, True),  # not the address that was chosen for the guests
+        ({"host": "192.168.1.20.evil.example:8765"}, False),
+        (OWN | {"origin": "http://127.0.0.1:3000"}, False),  # another server on this machine
         (OWN | {"origin": "http://evil.example"}, False),
         (OWN | {"origin": "null"}, False),
         (OWN | {"sec-fetch-site": "cross-site"}, False),
@@ -292,10 +298,16 @@ def test_guests_write_now_and_then_and_only_if_the_page_is_shared():
     mine = guard(now=now)
     assert mine.refuses("a", "hello") == ""
     assert "seconds" in mine.refuses("a", "again")
-    assert mine.refuses("b", "x" * (MOST_TEXT + 1)) != ""
+    assert mine.refuses("b", "x" * (MAX_TEXT + 1)) != ""
     now[0] += PAUSE
     assert mine.refuses("a", "again") == ""
     now[0] += 1
     assert [mine.refuses(f"guest {n}", "hi") for n in range(PER_SECOND)] == [""] * PER_SECOND
     assert "once" in mine.refuses("one too many", "hi")
     assert guard(is_shared=False).refuses("a", "hello") != ""
+
+
+def test_the_presenter_can_switch_the_messages_of_guests_off():
+    mine = guard()
+    mine.guests_may_write = False
+    assert mine.refuses("a", "hello") == "The presenter has switched messages off."

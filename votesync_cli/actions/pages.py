@@ -56,7 +56,7 @@ def run_page(case: Case, recording: Recording, verdict: VerdictRows, picture: Ti
     """The diagram as an interactive page, with the messages in the file and the verdict."""
     numbers = recording.rounds_by_offset
     lines = {numbers[round_.start]: entries(round_) for round_ in rounds_in(case.lines()) if round_.start in numbers}
-    return page_with(run_data(picture, case.title, verdict, lines))
+    return page_with(run_data(picture, case.title, verdict, lines, recording.events))
 
 
 def page_with(data: Mapping[str, Any]) -> str:

@@ -13,13 +13,18 @@ from votesync_cli.common import Common
 from votesync_cli.engines.context import compose_file
 
 LIMIT = 120.0  # seconds
+# Without -P, a file of the project such as secrets.py would be imported in place of the standard library's.
+PYTHON_MODULE = (sys.executable, "-P", "-m")
 
 
-def run_verb(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
-    """Run `votesync WORDS` for the same project. It is ended after two minutes."""
+def run_votesync(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
+    """Run `votesync WORDS` for the same project.
+
+    Raises: subprocess.TimeoutExpired after two minutes.
+    """
     own = ["--file", str(compose_file(common)), *(["-p", common.project] if common.project else [])]
     own += ["--engine", common.engine] if common.engine else []
-    command = [sys.executable, "-m", "votesync_cli", *own, *words]
+    command = [*PYTHON_MODULE, "votesync_cli", *own, *words]
     return run_program(common, ["nice", "-n", str(nice), *command] if nice and platform.IS_POSIX else command)
 
 

@@ -1,105 +1,121 @@
-"""What the page knows, and everybody who looks at it: news go to all of them, and nobody can make the others wait."""
+"""Passes updates on to all viewers of the page. Each viewer reads at its own pace, so nobody can make the others wait."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+import threading
+import time
+from collections import Counter, deque
+from collections.abc import AsyncIterator
+from typing import Any, NamedTuple
 
-from votesync_cli.insight.timeline.page import proof
-from votesync_cli.live.chronicle import Chronicle, News
-
-MOST_VIEWERS = 400
-MOST_BEHIND = 200  # news that a viewer has not read; whoever has more is sent away, and comes back by itself
+MAX_VIEWERS = 400
+MAX_UPDATES = 1000  # kept for viewers that are behind; whoever has missed more loads the page again
+# All tabs of a browser share six connections to a server. Further tabs poll, which leaves some for the buttons.
+MAX_STREAMS_PER_ADDRESS = 3
+POLL_MS = 500
 SILENCE = 15.0  # seconds after which an empty line keeps a connection alive
 
 
-def event(name: str, content: Any, number: int | None = None) -> str:
-    """An event of a stream, as browsers read it."""
-    mark = f"id: {number}\n" if number is not None else ""
-    return f"{mark}event: {name}\ndata: {json.dumps(content, ensure_ascii=False, separators=(',', ':'))}\n\n"
+class _Event(NamedTuple):
+    number: int
+    text: str
+
+
+def format_event(name: str, content: Any, number: int | None = None) -> str:
+    """Return a server-sent event."""
+    id_line = "" if number is None else f"id: {number}\n"
+    return f"{id_line}event: {name}\ndata: {json.dumps(content, ensure_ascii=False, separators=(',', ':'))}\n\n"
 
 
 class Hub:
-    """One event loop owns it; threads `call` it."""
+    """Any thread may publish; the streams run in one event loop. Events are numbered, and `cursor` is the last number."""
 
-    def __init__(self, chronicle: Chronicle) -> None:
-        self.chronicle = chronicle
-        self.latest: dict[str, Any] = {"violations": [], "proof": None, "lesson": None}  # what a new viewer gets, too
-        self._loop: asyncio.AbstractEventLoop | None = None  # that of the viewers, once there is one
-        self._viewers: set[asyncio.Queue[str | None]] = set()
+    def __init__(self) -> None:
+        self.cursor = time.time_ns() // 1000  # above all numbers of an earlier server, whose pages then load again
+        self._oldest = self.cursor  # a viewer with a lower number has missed something
+        self._updates: deque[_Event] = deque()
+        self._values: dict[str, _Event] = {}
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._viewers: set[asyncio.Event] = set()
+        self._streams: Counter[str] = Counter()
+        self._is_closed = False
 
     @property
     def is_full(self) -> bool:
-        """Whether there is no place for one more viewer."""
-        return len(self._viewers) >= MOST_VIEWERS
+        """Whether there is no room for one more viewer."""
+        return len(self._viewers) >= MAX_VIEWERS
 
-    # --- from threads ---
-
-    def on_news(self, news: News) -> None:
-        """The votes went on."""
-        if news.rows:
-            self._call(event("rounds", {"rows": news.rows, "end": news.end}, news.rows[-1][0]))
-        if news.between is not None:
-            self._call(event("between", {"between": news.between, "end": news.end}))
-
-    def on_verdict(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        """The file was checked."""
-        self.publish("proof", proof(rows))
-        broken = [row for row in rows if row.get("status") == "FAIL"]
-        if broken or self.latest["violations"]:
-            self.publish("violations", [self._violation(row) for row in broken])
+    def append(self, name: str, content: Any) -> None:
+        """Publish an update, which adds to the earlier ones."""
+        with self._lock:
+            self._updates.append(self._number(name, content))
+            if len(self._updates) > MAX_UPDATES:
+                self._oldest = self._updates.popleft().number
+        self._wake_viewers()
 
     def publish(self, name: str, content: Any) -> None:
-        """Replace one of the `latest` things."""
-        self.latest[name] = content
-        self._call(event(name, content))
+        """Publish a value, which replaces the earlier one of that name."""
+        with self._lock:
+            self._values[name] = self._number(name, content)
+        self._wake_viewers()
 
-    def _violation(self, row: Mapping[str, Any]) -> list[Any]:
-        """A broken rule, at the round that its counterexample names, or now."""
-        shown = row.get("counterexample") or {}
-        named = [vote["round"] for vote in shown.get("votes") or () if isinstance(vote.get("round"), int)]
-        rounds = (candidate[:3] for candidate in list(self.chronicle.rows) if candidate[0] in named)
-        number, start, took = next(rounds, [None, self.chronicle.end, 0])
-        return [row["rule"], start, took, number, shown.get("what") or row["detail"]]
-
-    def _call(self, text: str) -> None:
-        if self._loop is not None and not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._tell, text)
-
-    # --- in the loop ---
-
-    def _tell(self, text: str | None) -> None:
-        for viewer in list(self._viewers):
-            if viewer.qsize() >= MOST_BEHIND:
-                self._viewers.discard(viewer)
-                viewer.put_nowait(None)
-            else:
-                viewer.put_nowait(text)
+    def reset(self) -> None:
+        """Have all viewers load the page again."""
+        with self._lock:
+            self.cursor += 1
+            self._oldest = self.cursor
+            self._updates.clear()
+        self._wake_viewers()
 
     def close(self) -> None:
-        """Send everybody away."""
-        self._tell(event("gone", None))
-        self._tell(None)
+        """End all streams."""
+        self._is_closed = True
+        self._wake_viewers()
 
-    async def stream(self, after: int) -> AsyncIterator[str]:
-        """All that comes, from the round behind `after` on."""
-        own: asyncio.Queue[str | None] = asyncio.Queue()
+    async def stream(self, address: str, cursor: int, *, is_first: bool) -> AsyncIterator[str]:
+        """Yield the events after a cursor, and on the first connection of a page all values, too."""
         self._loop = asyncio.get_running_loop()
-        self._viewers.add(own)
+        wake_up = asyncio.Event()
+        is_polling = self._streams[address] >= MAX_STREAMS_PER_ADDRESS
+        self._viewers.add(wake_up)
+        self._streams += Counter([address])
         try:
-            rows = [row for row in list(self.chronicle.rows) if row[0] > after]
-            yield event("rounds", {"rows": rows, "end": self.chronicle.end}, rows[-1][0] if rows else after)
-            yield event("between", {"between": self.chronicle.between, "end": self.chronicle.end})
-            yield "".join(event(name, content) for name, content in self.latest.items())
-            while True:
-                try:
-                    text = await asyncio.wait_for(own.get(), SILENCE)
-                except TimeoutError:
-                    text = ": still here\n\n"
-                if text is None:
+            while not self._is_closed and cursor >= self._oldest:
+                wake_up.clear()
+                text, cursor = self._read_after(cursor, with_all_values=is_first)
+                is_first = False
+                if is_polling:
+                    yield f"retry: {POLL_MS}\n{text}{format_event('poll', None, cursor)}"
                     return
-                yield text
+                yield text + format_event("synced", None, cursor)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(wake_up.wait(), SILENCE)
+            yield format_event("gone" if self._is_closed else "reload", None)
         finally:
-            self._viewers.discard(own)
+            self._viewers.discard(wake_up)
+            self._streams -= Counter([address])
+
+    def _number(self, name: str, content: Any) -> _Event:
+        self.cursor += 1
+        return _Event(self.cursor, format_event(name, content))
+
+    def _read_after(self, cursor: int, *, with_all_values: bool) -> tuple[str, int]:
+        with self._lock:
+            events = [event for event in self._values.values() if with_all_values or event.number > cursor]
+            for event in reversed(self._updates):
+                if event.number <= cursor:
+                    break
+                events.append(event)
+            return "".join(event.text for event in sorted(events)), self.cursor
+
+    def _wake_viewers(self) -> None:
+        def wake_up() -> None:
+            for viewer in self._viewers:
+                viewer.set()
+
+        if self._loop is not None and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(wake_up)

@@ -6,7 +6,7 @@ import errno
 import ipaddress
 import re
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import psutil
@@ -14,9 +14,18 @@ import segno
 import uvicorn
 from starlette.types import ASGIApp
 
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import EnvironmentFault, UsageError
 
-_VIRTUAL = re.compile(r"(docker|br-|veth|virbr|vbox|vmnet|utun|tun|tap|wg|podman|cni|lo)")
+# Names of network adapters on Linux, macOS and Windows.
+_VIRTUAL = re.compile(
+    r"docker|br\d|br-|bridge|veth|virbr|vbox|vmnet|vmenet|vnic|utun|tun|tap|wg|podman|cni|lxc|lxd|incus|mpqemu|zt|awdl|llw|lo\b"
+    r"|.*(wsl|hyper-v|virtual|vmware|vpn|tailscale|zerotier|wireguard|bluetooth|\*)",
+    re.IGNORECASE,
+)
+_WIRELESS = re.compile(r"wl|wi-?fi|en0$", re.IGNORECASE)
+_WIRED = re.compile(r"en|eth", re.IGNORECASE)
+_VIRTUALBOX_NETWORK = ipaddress.ip_network("192.168.56.0/24")  # Windows names its adapter "Ethernet 2"
+_ADDRESS = re.compile(r"([a-z\d][a-z\d.-]*)(:\d{1,5})?", re.IGNORECASE)
 
 
 def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.socket:
@@ -33,28 +42,51 @@ def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.sock
     raise EnvironmentFault(f"Port {wanted or first} is in use.", "Choose another one: --port 9000")
 
 
-def address() -> str:
-    """The address under which others in this network reach this machine.
-
-    Raises: EnvironmentFault where it has none.
-    """
+def list_adapters() -> list[tuple[str, str]]:
+    """Return the name and the IPv4 address of each network adapter that is up."""
     up = {name for name, state in psutil.net_if_stats().items() if state.isup}
-    candidates = [
-        (bool(_VIRTUAL.match(name)), not ipaddress.ip_address(one.address).is_private, one.address)
-        for name, addresses in psutil.net_if_addrs().items()
-        for one in addresses
-        if name in up and one.family == socket.AF_INET and not ipaddress.ip_address(one.address).is_loopback
+    return [
+        (name, entry.address)
+        for name, entries in psutil.net_if_addrs().items()
+        for entry in entries
+        if name in up and entry.family == socket.AF_INET
     ]
+
+
+def choose_address(adapters: Iterable[tuple[str, str]]) -> str:
+    """Return the address under which phones in this network most likely reach this machine.
+
+    Raises: EnvironmentFault if it has none.
+    """
+
+    def rank(adapter: tuple[str, str]) -> tuple[bool, ...]:
+        name, text = adapter
+        address = ipaddress.ip_address(text)
+        is_virtual = _VIRTUAL.match(name) is not None or address in _VIRTUALBOX_NETWORK
+        return (address.is_link_local, is_virtual, not _WIRELESS.match(name), not _WIRED.match(name), not address.is_private)
+
+    candidates = [adapter for adapter in adapters if not ipaddress.ip_address(adapter[1]).is_loopback]
     if not candidates:
         raise EnvironmentFault("This machine is in no network, so nobody could follow.", "Connect it, or omit --share.")
-    return min(candidates)[2]
+    return min(candidates, key=rank)[1]
 
 
-def invitation(guests: str | None, port: int) -> dict[str, Any]:
-    """What the presenter shows: the guests' address, and a code for it as the size and the path of a drawing."""
-    if guests is None:
+def build_guest_url(address: str, port: int) -> str:
+    """Return the page's URL for HOST or HOST:PORT; `port` is the default.
+
+    Raises: UsageError.
+    """
+    match = _ADDRESS.fullmatch(address.removeprefix("http://").rstrip("/"))
+    if match is None or int((match[2] or ":1")[1:]) > 65535:
+        hint = "Name a host or an IPv4 address, with or without a port: 192.168.1.20 or laptop.local:8080."
+        raise UsageError(f"--address cannot be {address!r}.", hint)
+    return f"http://{match[1].lower()}{match[2] or f':{port}'}/"
+
+
+def invitation(url: str | None) -> dict[str, Any]:
+    """What the presenter shows: the guests' URL, and a QR code for it as the size and the path of a drawing."""
+    if url is None:
         return {}
-    url = f"http://{guests}:{port}/"
     rows = [list(row) for row in segno.make(url, micro=False).matrix_iter(border=2)]
     path = "".join(f"M{x} {y}.5h1" for y, row in enumerate(rows) for x, dark in enumerate(row) if dark)
     return {"guests": url, "code": [len(rows), path]}

@@ -1,8 +1,7 @@
-"""The page's server: the page, a stream of news, and orders from whoever has the secret."""
+"""The page's server: the page, a stream of updates, and orders from whoever has the secret."""
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import re
 from collections.abc import Callable, Mapping
@@ -24,7 +23,6 @@ from votesync_cli.live.guard import Guard
 from votesync_cli.live.hub import Hub
 
 MOST_BODY = 4096  # bytes
-AT_ONCE = 4  # messages that are being sent
 
 HEADERS = {
     "X-Frame-Options": "DENY",
@@ -36,16 +34,16 @@ HEADERS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Doings:
-    """What the page can make happen. Each may block, raise VotesyncError, and returns what the page is told.
+class PageActions:
+    """What the page can make happen. Each may raise VotesyncError.
 
-    `order` takes a verb and its words, `write` a session ("" for the presenter's) and a text, `teach` an operation and the name
-    of a lesson.
+    `run_order` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
+    `send_message` takes a session ("" for the presenter), a text and a node, and returns the id of the message.
     """
 
-    order: Callable[[str, list[str]], str]
-    write: Callable[[str, str], dict[str, Any]]
-    teach: Callable[[str, str], dict[str, Any]]
+    run_order: Callable[[str, list[str]], str]
+    send_message: Callable[[str, str, int | None], str]
+    control_lesson: Callable[[str, str], None]
 
 
 class OriginFilter:
@@ -78,49 +76,78 @@ def page_app(guard: Guard, page: Callable[[], str], live: LiveHandlers | None = 
 class LiveHandlers:
     """The handlers for a running cluster. `invitation` is what guests need to find the page."""
 
-    def __init__(self, guard: Guard, hub: Hub, doings: Doings, invitation: Mapping[str, Any]) -> None:
-        self._guard, self._hub, self._doings, self._invitation = guard, hub, doings, invitation
-        self._places = asyncio.Semaphore(AT_ONCE)
+    def __init__(self, guard: Guard, hub: Hub, actions: PageActions, invitation: Mapping[str, Any]) -> None:
+        self._guard = guard
+        self._hub = hub
+        self._actions = actions
+        self._invitation = invitation
+        hub.publish("guestsMayWrite", guard.is_shared)
 
     def routes(self) -> list[Route]:
-        """The stream of news, and what the page can post."""
-        posts = {"/hello": self._hello, "/act": self._act, "/messages": self._messages, "/lesson": self._lesson}
+        """The stream of updates, and what the page can post."""
+        posts = {
+            "/hello": self._hello,
+            "/act": self._act,
+            "/messages": self._messages,
+            "/lesson": self._lesson,
+            "/view": self._view,
+            "/guests": self._guests,
+        }
         return [Route("/events", self._get_events), *(Route(path, post, methods=["POST"]) for path, post in posts.items())]
 
     async def _get_events(self, request: Request) -> Response:
         if self._hub.is_full:
             return PlainTextResponse("Too many are watching already.\n", 503)
-        seen = request.headers.get("last-event-id") or request.query_params.get("after", "0")
-        after = int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 16 else 0
-        return StreamingResponse(self._hub.stream(after), media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
+        resumed = request.headers.get("last-event-id")
+        seen = resumed or request.query_params.get("cursor", "")
+        cursor = int(seen) if re.fullmatch(r"[0-9]{1,20}", seen) else self._hub.cursor
+        events = self._hub.stream(_address_of(request), cursor, is_first=resumed is None)
+        return StreamingResponse(events, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
     async def _hello(self, request: Request) -> Response:
-        can = self._guard.may_act(request.headers)
-        return JSONResponse({"can": can, "writes": can or self._guard.is_shared} | (dict(self._invitation) if can else {}))
+        if self._guard.may_act(request.headers):
+            return JSONResponse({"can": True, **self._invitation})
+        return JSONResponse({"can": False})
 
     async def _act(self, request: Request) -> Response:
         body = await self._order_in(request)
         words = [str(word) for word in body["words"]] if isinstance(body.get("words"), list) else []
-        return JSONResponse({"text": await run_in_threadpool(self._doings.order, str(body.get("verb")), words)})
+        return JSONResponse({"text": await run_in_threadpool(self._actions.run_order, str(body.get("verb")), words)})
 
     async def _lesson(self, request: Request) -> Response:
         body = await self._order_in(request)
-        return JSONResponse(await run_in_threadpool(self._doings.teach, str(body.get("op")), str(body.get("name", ""))))
+        await run_in_threadpool(self._actions.control_lesson, str(body.get("op")), str(body.get("name", "")))
+        return JSONResponse({})
+
+    async def _view(self, request: Request) -> Response:
+        """Tell the guests what the presenter is looking at."""
+        self._hub.publish("view", await self._order_in(request))
+        return JSONResponse({})
+
+    async def _guests(self, request: Request) -> Response:
+        """Switch the guests' messages on or off."""
+        self._guard.guests_may_write = (await self._order_in(request)).get("mayWrite") is True
+        self._hub.publish("guestsMayWrite", self._guard.is_shared and self._guard.guests_may_write)
+        return JSONResponse({})
 
     async def _messages(self, request: Request) -> Response:
-        text = (await _body(request)).get("text")
+        body = await _body(request)
+        text = body.get("text")
+        node = body.get("node")
         if not isinstance(text, str) or not text.strip():
             raise HTTPException(400, "There is no text.")
         if re.search(r"[\x00-\x1f\ud800-\udfff]", text):
             raise HTTPException(400, "A message is one line of text.")
+        if node is not None and type(node) is not int:
+            raise HTTPException(400, "A node is named by its number.")
         session = ""
         if not self._guard.may_act(request.headers):
-            guest = request.client.host if request.client is not None else ""
+            guest = _address_of(request)
             if why := self._guard.refuses(guest, text):
                 raise HTTPException(429, why)
             session = f"guest-{hashlib.sha256(f'{guest}{self._guard.key}'.encode()).hexdigest()[:5]}"
-        async with self._places:
-            return JSONResponse(await run_in_threadpool(self._doings.write, session, text))
+            node = None  # or guests could fill the list of waiting messages from the smaller side of a partition
+        return JSONResponse({"id": self._actions.send_message(session, text, node)})
 
     async def _order_in(self, request: Request) -> dict[str, Any]:
         if not self._guard.may_act(request.headers):
@@ -128,6 +155,10 @@ class LiveHandlers:
         if body := await _body(request):
             return body
         raise HTTPException(400, "That is no order.")
+
+
+def _address_of(request: Request) -> str:
+    return request.client.host if request.client is not None else ""
 
 
 async def _body(request: Request) -> dict[str, Any]:

@@ -8,13 +8,13 @@ import os
 import secrets
 import socket
 import sys
-import threading
 import time
 import webbrowser
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
+from urllib.parse import urlsplit
 
 import typer
 from starlette.types import ASGIApp
@@ -28,19 +28,19 @@ from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
 from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.insight.timeline.page import run_data
-from votesync_cli.jsonlines import json_objects
 from votesync_cli.live import command, orders
-from votesync_cli.live.chronicle import Chronicle
+from votesync_cli.live.checker import FileChecker
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.hub import Hub
-from votesync_cli.live.lesson import Lesson, offered
-from votesync_cli.live.server import Doings, LiveHandlers, page_app
-from votesync_cli.live.text import SharedText
-from votesync_cli.live.watch import VoteWatcher, keep_checking
+from votesync_cli.live.lesson import Lesson
+from votesync_cli.live.lesson_plans import SUMMARIES
+from votesync_cli.live.messages import MessageSender
+from votesync_cli.live.server import LiveHandlers, PageActions, page_app
+from votesync_cli.live.watch import ClusterWatcher
 from votesync_cli.progress import say
 from votesync_cli.project.project_files import from_here
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.case import open_case
+from votesync_cli.runs.following import NICE
 from votesync_cli.runs.locate import find_subject
 
 PORT = 8765
@@ -50,11 +50,20 @@ ShareOption = Annotated[bool, typer.Option("--share", help="Let other devices in
 PortOption = Annotated[
     int | None, typer.Option("--port", metavar="PORT", min=1, max=65535, help=f"Default: {PORT}, or the next free one.")
 ]
+AddressOption = Annotated[
+    str | None,
+    typer.Option("--address", metavar="HOST[:PORT]", help="Share the page under this address; default: that of the Wi-Fi."),
+]
 OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the page in the browser.")]
 
 
 def live(
-    common: Common, share: ShareOption = False, run: RunOption = None, port: PortOption = None, open_: OpenOption = True
+    common: Common,
+    share: ShareOption = False,
+    run: RunOption = None,
+    port: PortOption = None,
+    open_: OpenOption = True,
+    address: AddressOption = None,
 ) -> int:
     """Watch the cluster in the browser, in slow motion, and click on it to break things. Starts one if there is none.
 
@@ -67,22 +76,32 @@ def live(
     """
     from votesync_cli.live import network
 
-    bound = network.listen("0.0.0.0" if share else "127.0.0.1", port, PORT, TRIED)
+    is_shared = share or address is not None
+    bound = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, PORT, TRIED)
     number = bound.getsockname()[1]
-    guests = network.address() if share else None
-    names = {"127.0.0.1", "localhost", *([guests, socket.gethostname().lower()] if guests else [])}
-    guard = Guard(frozenset(f"{name}:{number}" for name in names), secrets.token_urlsafe(12), share, time.monotonic)
     own = f"http://127.0.0.1:{number}/"
     with bound, contextlib.ExitStack() as after:
+        guests = None
+        if is_shared:
+            guests = network.build_guest_url(address or network.choose_address(network.list_adapters()), number)
+        guard = Guard(_list_host_names(guests), secrets.token_urlsafe(12), is_shared, time.monotonic)
         if run is not None:
             text = recorded_page(common, run)
             app, on_exit = page_app(guard, lambda: text), None
         else:
-            app, on_exit = after.enter_context(_running(common, guard, network.invitation(guests, number)))
+            app, on_exit = after.enter_context(_running(common, guard, network.invitation(guests)))
             own += f"#key={guard.key}"
-        _announce(common, own, f"http://{guests}:{number}/" if guests else "", opened=open_)
+        _announce(common, own, guests, opened=open_)
         network.serve_page(app, bound, on_exit)
     return 0
+
+
+def _list_host_names(guests: str | None) -> frozenset[str]:
+    """Return the names under which the page answers."""
+    if guests is None:
+        return frozenset({"localhost"})
+    machine = socket.gethostname().lower()
+    return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guests).hostname or machine})
 
 
 def recorded_page(common: Common, run: Path) -> str:
@@ -92,9 +111,9 @@ def recorded_page(common: Common, run: Path) -> str:
     return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
 
 
-def _announce(common: Common, own: str, guests: str, *, opened: bool) -> None:
+def _announce(common: Common, own: str, guests: str | None, *, opened: bool) -> None:
     if common.json:
-        sys.stdout.write(json.dumps({"url": own, "guests": guests or None}) + "\n")
+        sys.stdout.write(json.dumps({"url": own, "guests": guests}) + "\n")
     else:
         sys.stdout.write(f"Watch and act:  {own}\n" + (f"Guests watch:   {guests}\n" if guests else ""))
     sys.stdout.flush()
@@ -113,15 +132,17 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
     _start(common)
     with open_project(common) as (engine, project):
         running_nodes(engine, project)
-        hub = Hub(Chronicle(SharedText(project.output).between, [node.id for node in project.nodes]))
-        votes, lesson = VoteWatcher(engine, project, hub), Lesson(common, partial(hub.publish, "lesson"))
-        doings = Doings(partial(orders.run_order, common), partial(_write, common, votes), lesson.order)
-        votes.start()
-        threading.Thread(target=keep_checking, args=(common, project, hub, votes.is_over), name="proof", daemon=True).start()
+        hub = Hub()
+        watcher = ClusterWatcher(common, engine, project, hub)
+        send_message = MessageSender(common, watcher, hub).send
+        actions = PageActions(partial(orders.run_order, common), send_message, Lesson(common, watcher, hub).control)
+        handlers = LiveHandlers(guard, hub, actions, invitation)
+        watcher.start()
+        FileChecker(partial(command.run_votesync, common, ["verify", "--json"], nice=2 * NICE), watcher, hub).start()
         try:
-            yield page_app(guard, partial(_page, project, engine, hub), LiveHandlers(guard, hub, doings, invitation)), hub.close
+            yield page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
         finally:
-            votes.is_over.set()
+            watcher.stopped.set()
 
 
 def _start(common: Common) -> None:
@@ -134,33 +155,18 @@ def _start(common: Common) -> None:
     up(common, ClusterOptions())
 
 
-def _write(common: Common, votes: VoteWatcher, session: str, text: str) -> dict[str, Any]:
-    """Append a message; its round, its place in the file, and the row of that round.
-
-    Raises: CommandFailed.
-    """
-    since = time.time()
-    done = command.run_verb(
-        common, ["send", "--json", "--timeout", "15", *(["--session", session] if session else []), "--", text]
-    )
-    answers = list(json_objects(done.stdout.splitlines()))
-    if answers and answers[0].get("ok"):
-        number, offset = answers[0].get("round"), answers[0].get("offset")
-        return {"round": number, "offset": offset, "rows": votes.rows_of_message(number, text, since) if number else []}
-    why = answers[0].get("error") if answers else done.stderr.strip().partition("\n")[0].rstrip(".")
-    raise CommandFailed(f"Not written: {why or 'no node answered'}.", "")
-
-
-def _page(project: ComposeProject, engine: Engine, hub: Hub) -> str:
-    chronicle, lanes = hub.chronicle, [f"node {node.id}" for node in project.nodes]
-    empty = Timeline(lanes, len(lanes), began=chronicle.picture.began or time.time())
-    data = run_data(empty, project.name) | {
+def _render_page(engine: Engine, watcher: ClusterWatcher, hub: Hub) -> str:
+    cursor = hub.cursor  # before the rest is read: the page ignores what it gets twice, but it must miss nothing
+    project = watcher.project
+    chronicle = watcher.chronicle
+    lessons = list(SUMMARIES.items())
+    data = run_data(Timeline(), project.name) | watcher.describe_axis()
+    data |= {
         "path": str(from_here(project.output)),
-        "end": chronicle.end,
         "rounds": list(chronicle.rows),
+        "states": chronicle.states.to_json(),
         "between": chronicle.between,
-        "violations": hub.latest["violations"],
-        "proof": hub.latest["proof"],
-        "live": {"lessons": offered(), "engine": engine.name, "isForeign": project.links is not None},
+        "proof": None,
+        "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.links is not None, "cursor": cursor},
     }
     return page_with(data)

@@ -1,115 +1,219 @@
-"""Threads that follow a running cluster for the page: its votes, and whether its file is right."""
+"""Follows a running cluster for the page: its vote logs, its processes, and its compose file."""
 
 from __future__ import annotations
 
 import contextlib
-import os
 import sys
 import threading
 import time
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
-from node_runtime.protocol import votelog
 from votesync_cli.common import Common
-from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import whole_log
+from votesync_cli.engines.base import Engine, LogLine
+from votesync_cli.engines.context import read_project
 from votesync_cli.errors import VotesyncError
-from votesync_cli.jsonlines import json_objects
-from votesync_cli.live import command
+from votesync_cli.live.chronicle import Chronicle, Update
 from votesync_cli.live.hub import Hub
+from votesync_cli.live.log_filter import LogFilter, read_state_lines
 from votesync_cli.live.text import SharedText
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.following import NICE, VoteLogFollower, start_of_last_rounds
-from votesync_cli.votes.events import LogReader
+from votesync_cli.runs.following import NICE, start_of_last_rounds
+from votesync_cli.votes.cluster_state import Process
+from votesync_cli.votes.events import AboutRound, LogReader, PeerDown, Start
 from votesync_cli.votes.recording import deeds_of
-from votesync_cli.votes.sampling import Sampler, between_rounds, mentions_round
+from votesync_cli.votes.sampling import mentions_round
 
-STEP = 0.25  # seconds between two looks at what the logs say
-PAST = 200  # rounds of the past that the page begins with
-SHOWN = 12.0  # rounds a second that are shown at most: nobody can see more
-AGAIN = 15  # the file is checked again after this many times the processor time of the last check,
-LEAST = 3.0  # but not sooner than after so many seconds
+STEP = 0.25  # seconds between two updates
+LOG_DELAY = 1.0  # seconds until what a node has logged is on the page
+OBSERVE_EVERY = 2.0  # seconds between two looks at the processes, unless a node reports that it has lost another
+PAST_ROUNDS = 200  # that the page begins with
+REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
+
+_PROCESSES: dict[str, Process] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
 
 
-class VoteWatcher(threading.Thread):
-    """Follows the vote logs until `is_over`, and hands over what is new."""
+def read_file_stamp(path: Path) -> tuple[int, int]:
+    """Return the size of a file and the time of its last change; zeros if there is no file."""
+    try:
+        status = path.stat()
+    except OSError:
+        return (0, 0)
+    return (status.st_size, status.st_mtime_ns)
 
-    def __init__(self, engine: Engine, project: ComposeProject, hub: Hub) -> None:
-        super().__init__(name="votes", daemon=True)
-        self._engine, self._project, self._hub, self._chronicle = engine, project, hub, hub.chronicle
-        self._text = SharedText(project.output)
-        self._deeds = -1  # bytes of the record of what was done by hand
-        self.is_over = threading.Event()
+
+class ClusterWatcher(threading.Thread):
+    """Keeps the chronicle up to date and publishes what is new, until `stopped` is set."""
+
+    def __init__(self, common: Common, engine: Engine, project: ComposeProject, hub: Hub) -> None:
+        super().__init__(name="watcher", daemon=True)
+        self.project = project
+        self.stopped = threading.Event()
+        self._common = common
+        self._engine = engine
+        self._hub = hub
+        self._lines: deque[LogLine] = deque()
+        self._followed: set[str] = set()
+        self._compose_stamp = read_file_stamp(project.file)
+        self._observe_at = 0.0
+        self._problem = ""
+        self._start_over()
+
+    def _start_over(self) -> None:
+        self.chronicle = Chronicle(SharedText(self.project.output).between, [node.id for node in self.project.nodes])
+        self.filter = LogFilter()
+        self._reader = LogReader()
+        self._text = SharedText(self.project.output)
+        self._deeds_stamp = (0, 0)
 
     def run(self) -> None:
-        """Logs end where all nodes are down, and begin again with the next one."""
+        """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
         if sys.platform == "linux":  # where this applies to the calling thread only
             platform.let_others_go_first(NICE)
-        sampler, reader = Sampler(above=2 * SHOWN, shown=SHOWN), LogReader()
-        since = start_of_last_rounds(self._engine, self._project, PAST)
-        for node in self._project.nodes if since else ():
+        try:
+            since = start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
+            if since:
+                self._read_past(since)
+            self._follow_new_logs(since)
+            while not self.stopped.wait(STEP):
+                self._step()
+        except Exception as error:
+            self._hub.publish("problem", f"votesync live no longer follows the cluster: {error}")
+            raise
+
+    def _read_past(self, until: float) -> None:
+        """Read what happened before the first round that is shown: elections, faults and deaths may still be in effect."""
+        for name in self.project.vote_loggers:
             with contextlib.suppress(VotesyncError):  # a node on a host that is off
-                self._read_past(node.name, reader, since)
-        logs = VoteLogFollower(self._engine, self._project, sampler, since)
-        while not self.is_over.is_set():
-            with contextlib.suppress(VotesyncError):  # the engine may be back for the next attempt
-                for line in logs.lines(STEP):
-                    if (event := reader.read(line, time.monotonic())) is not None:
-                        self._chronicle.hear(event)
-            sampler.look(time.monotonic())
-            self._read_deeds()
-            if self._project.links is not None:
-                self._chronicle.wrote(self._text.closed(), now_mono())
-            self._hub.on_news(self._chronicle.take(time.monotonic()))
+                for line in read_state_lines(self._engine.raw_log(self.project, name), until):
+                    if (event := self._reader.read(line, time.monotonic())) is not None:
+                        self.chronicle.add_event(event, is_shown=False)
 
-    def _read_past(self, name: str, reader: LogReader, until: float) -> None:
-        """Elections, faults and deaths before the first round that is shown: they may still be in effect."""
-        for line in between_rounds(whole_log(self._engine, self._project, name)):
-            if (row := votelog.decode(line)) is not None and row["ts"] >= until:
-                return
-            if (event := reader.read(line)) is not None:
-                self._chronicle.hear(event, is_past=True)
+    def _follow_new_logs(self, since: float) -> None:
+        names = [name for name in self.project.vote_loggers if name not in self._followed]
+        if names:
+            self._followed.update(names)
+            threading.Thread(target=self._follow_logs, args=(names, since), name="logs", daemon=True).start()
 
-    def rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
-        """The row of the round that has this message, which the sample of a busy cluster would leave out. For any thread."""
-        project = self._project
+    def _follow_logs(self, names: Sequence[str], since: float) -> None:
+        """Read these logs for ever. They end when all of their nodes are down, and go on when one is started."""
+        while not self.stopped.is_set():
+            with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
+                present = [name for name in names if name in self.project.vote_loggers]
+                for line in self._engine.logs(self.project, present, follow=True, since=since or None, sieve=self._sieve):
+                    self._lines.append(line)
+                    since = max(since, min(line.ts, time.time()) + 1e-6)
+            self.stopped.wait(REOPEN_AFTER)
+
+    def _sieve(self, text: bytes) -> bytes:
+        return self.filter.sieve(text)
+
+    def _step(self) -> None:
+        now = time.monotonic()
+        self._reread_project()
+        for line in self._take_lines():
+            self._add_line(line, now)
+        self.filter.measure(now)
+        self._read_deeds(now)
+        if now >= self._observe_at:
+            self._observe(now)
+        if self.project.links is not None:
+            self.chronicle.add_file_rounds(self._text.closed(), now_mono())
+        self._publish(self.chronicle.take(time.monotonic()))
+
+    def _reread_project(self) -> None:
+        """Follow the nodes that `up --nodes` has added."""
+        stamp = read_file_stamp(self.project.file)
+        if stamp != self._compose_stamp:
+            self._compose_stamp = stamp
+            with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
+                self.project = read_project(self._common)
+                self._follow_new_logs(0.0)
+
+    def _take_lines(self) -> Iterator[bytes]:
+        """Yield the needed lines among those that were read. Not every engine applies the sieve itself."""
+        by_service: defaultdict[str, list[str]] = defaultdict(list)
+        for _ in range(len(self._lines)):
+            line = self._lines.popleft()
+            by_service[line.service].append(f"{line.line}\n")
+        for lines in by_service.values():
+            yield from self.filter.sieve("".join(lines).encode(errors="replace")).splitlines()
+
+    def _add_line(self, line: bytes, now: float) -> None:
+        event = self._reader.read(line, now)
+        if event is None:
+            return
+        if event.before.cluster:  # `up --fresh` has begun another cluster
+            self._start_over()
+            self._hub.reset()
+            self._add_line(line, now)
+            return
+        if isinstance(event, PeerDown | Start):
+            self._observe_at = now
+        self.chronicle.add_event(event, is_shown=isinstance(event, AboutRound) and self.filter.is_shown(event))
+
+    def _read_deeds(self, now: float) -> None:
+        run = store.current(self.project)
+        if run is None:
+            return
+        path = run.path / store.DEEDS
+        stamp = read_file_stamp(path)
+        if stamp != self._deeds_stamp:
+            with contextlib.suppress(OSError):  # a run moves when it ends
+                self.chronicle.set_deeds(deeds_of(path.read_bytes().splitlines()), now)
+            self._deeds_stamp = stamp
+            self._observe_at = now
+
+    def _observe(self, now: float) -> None:
+        """Ask the engine which nodes run: no log tells of `kill -9`, or of the last node that dies."""
+        self._observe_at = now + OBSERVE_EVERY
+        began = (now_mono(), time.time())
+        try:
+            services = self._engine.observe(self.project)
+        except VotesyncError as error:
+            self._report_problem(error.message)
+            return
+        self._report_problem("")
+        processes: dict[int, Process] = dict.fromkeys(self.chronicle.state.nodes, "down")
+        for service in services:
+            if service.role == "node":
+                processes[service.id] = _PROCESSES.get(service.state, "down")
+        # Each state is dated so that an event of the node during the look cannot contradict it.
+        running = {node: process for node, process in processes.items() if process == "running"}
+        others = {node: process for node, process in processes.items() if process != "running"}
+        self.chronicle.observe(running, *began, now)
+        self.chronicle.observe(others, now_mono(), time.time(), now)
+
+    def _report_problem(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            self._hub.publish("problem", problem)
+
+    def _publish(self, update: Update) -> None:
+        if update.rows or update.states:
+            self._hub.append("update", {"rows": update.rows, "states": update.states.to_json(), **self.describe_axis()})
+        if update.between is not None:
+            self._hub.publish("between", {"between": update.between, **self.describe_axis()})
+
+    def describe_axis(self) -> dict[str, Any]:
+        """Return the lanes, when the page's time began, and where it ends."""
+        chronicle = self.chronicle
+        lanes = [f"node {node}" for node in range(chronicle.lane_count)]
+        return {"lanes": lanes, "nodes": len(lanes), "began": chronicle.began or time.time(), "end": chronicle.end}
+
+    def find_rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
+        """Return the row of the round that has this message, which the sample of a busy cluster would leave out."""
+        project = self.project
         try:
             logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
             lines = [line.line for line in logs if mentions_round(line.line, number)]
         except VotesyncError:  # the message is written all the same
             return []
         events = list(filter(None, map(LogReader().read, lines)))
-        return self._chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))
-
-    def _read_deeds(self) -> None:
-        run = store.current(self._project)
-        path = run.path / store.DEEDS if run is not None else None
-        with contextlib.suppress(OSError):  # a run that is being recorded moves
-            if path is not None and path.exists() and (size := path.stat().st_size) != self._deeds:
-                self._deeds = size
-                self._chronicle.did(deeds_of(path.read_bytes().splitlines()))
-
-
-def keep_checking(common: Common, project: ComposeProject, hub: Hub, is_over: threading.Event) -> None:
-    """Check the file again whenever it has changed, until `is_over`: in a process of its own, to keep the page smooth."""
-    checked = (0, 0)
-    while not is_over.wait(0.5):
-        output = project.output
-        state = (output.stat().st_size, output.stat().st_mtime_ns) if output.exists() else (0, 0)
-        if state == checked or not (state[0] or checked[0]):
-            continue
-        began, checked = _effort(), state
-        done = command.run_verb(common, ["verify", "--json"], nice=2 * NICE)
-        if rows := list(json_objects(done.stdout.splitlines())):
-            hub.on_verdict(rows)
-        is_over.wait(max(LEAST, AGAIN * (_effort() - began)))
-
-
-def _effort() -> float:
-    """Processor seconds of this process's children, which waiting on a busy machine does not add to. Windows counts none."""
-    times = os.times()
-    return times.children_user + times.children_system if platform.IS_POSIX else time.monotonic()
+        return self.chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))

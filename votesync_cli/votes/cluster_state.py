@@ -157,8 +157,8 @@ class ClusterFold:
     def set_process(self, number: int, process: Process) -> bool:
         """Take what was seen from outside, since no node can log that it was killed or frozen. Returns whether that is new."""
         node = self._nodes.get(number, NodeState())
-        is_stopping = node.process == "down" and node.term is not None and process == "running"
-        if node.process == process or is_stopping:  # a node that logs is running again when it logs `start`
+        awaits_start = node.process == "down" and node.term is not None  # only its `start` event ends that
+        if node.process == process or awaits_start:
             return False
         self._nodes[number] = replace(node, process=process)
         return True

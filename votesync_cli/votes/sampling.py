@@ -7,7 +7,7 @@ or skipped together, whichever node they come from. When k changes, it applies f
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 
@@ -104,18 +104,6 @@ def _about_others(every: int) -> re.Pattern[bytes]:
     kind = r'(?:ballot|decided|grant|turn|written)","term":\d+|vote","term":\d+,"first":(\d+)(?=,"round":\1,)'
     other = rf'^{{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:{kind}),"round":(?!\d*{multiple},)\d+,.*\n'
     return re.compile(other.encode(), re.MULTILINE)
-
-
-def between_rounds(log: Iterable[bytes]) -> Iterator[str]:
-    """The lines of a log that are about no round, and the last one of each series of the others: a sign of life."""
-    skipped: list[str] = []
-    for line in (line.decode(errors="replace") for line in log):
-        if _ABOUT_ROUND.search(line):
-            skipped = [line]
-        else:
-            yield from (*skipped, line)
-            skipped = []
-    yield from skipped
 
 
 def mentions_round(line: str, number: int) -> bool:

@@ -1,5 +1,6 @@
-"""`votesync live` in a real browser, on a real cluster: watch, break, write, share."""
+"""`votesync live` in a real browser, on a real cluster: watch, break, write, share. The page always ends up like `status`."""
 
+import contextlib
 import json
 import os
 import signal
@@ -14,23 +15,30 @@ from playwright.sync_api import expect
 
 from tests.waiting import until
 from votesync_cli import Cluster
+from votesync_cli.live.lesson_plans import SUMMARIES
 
 PATIENCE = 90_000  # milliseconds, on a busy machine
+# What is drawn of each node, in the words of `status`.
+DRAWN = """() => Object.fromEntries([...document.querySelectorAll('#ring .node')].map((node) => {
+  const cells = document.querySelectorAll(`#logs [data-log="${node.dataset.node}"] .cell`);
+  const label = node.querySelector('.role').textContent;
+  const term = Number(node.querySelector('.term').textContent.replace(/\\D/g, ''));
+  const last = Number(cells[cells.length - 1]?.dataset.round);
+  return [node.dataset.node, ['down', 'frozen'].includes(label) ? [label] : [label, term, last]];
+}))"""
+RECORD_CAPTIONS = """() => {
+  const say = document.getElementById('say');
+  globalThis.captions = [];
+  new MutationObserver(() => captions.push(say.textContent)).observe(say, { childList: true });
+}"""
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with Cluster(3, directory=tmp_path_factory.mktemp("live") / "class") as running:
-        running.send("The first line")
-        yield running
-
-
-@pytest.fixture(scope="module")
-def server(cluster):
-    """The addresses that `votesync live --share` prints."""
-    words = ["--json", "--engine", "local", "live", "--share", "--no-open"]
+@contextlib.contextmanager
+def serve(cluster):
+    """Run `votesync live` for guests on this machine, and give the addresses that it prints."""
+    words = ["--json", "--engine", "local", "live", "--address", "localhost", "--no-open"]
     process = subprocess.Popen(
-        [sys.executable, "-m", "votesync_cli", *words],
+        [sys.executable, "-P", "-m", "votesync_cli", *words],
         cwd=cluster.directory,
         env={**os.environ, "PYTHONPATH": str(Path.cwd())},
         stdout=subprocess.PIPE,
@@ -43,110 +51,218 @@ def server(cluster):
         process.wait(60)
 
 
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(3, directory=tmp_path_factory.mktemp("live") / "class") as running:
+        running.send("The first line")
+        yield running
+
+
+@pytest.fixture(scope="module")
+def server(cluster):
+    with serve(cluster) as addresses:
+        yield addresses
+
+
 @pytest.fixture
 def page(open_page, server):
-    presenter = open_page(server["url"])
-    expect(presenter.locator("#orders")).to_be_visible(timeout=PATIENCE)
-    return presenter
+    return open_as_presenter(open_page, server)
+
+
+def open_as_presenter(open_page, server):
+    page = open_page(server["url"])
+    expect(page.locator("#orders")).to_be_visible(timeout=PATIENCE)
+    page.evaluate(RECORD_CAPTIONS)
+    page.evaluate("votesync.player.speed = 4")
+    return page
+
+
+def expect_caption(page, text):
+    page.wait_for_function("(text) => captions.some((caption) => caption.includes(text))", arg=text, timeout=PATIENCE)
+
+
+def expect_status(page, cluster):
+    """Wait until the page has played everything, and draws each node as `status` has it."""
+
+    def describe(row):
+        if row["state"] != "running":
+            return ["frozen" if row["state"] == "paused" else "down"]
+        return [row.get("role"), row.get("term"), row.get("last")]
+
+    def agree():
+        page.wait_for_selector("body[data-present=true]", timeout=PATIENCE)
+        return page.evaluate(DRAWN) == {str(row["node"]): describe(row) for row in cluster.status()}
+
+    until(agree, "the page to show what `status` says")
+
+
+def click_order(page, text):
+    with page.expect_response("**/act") as order:
+        page.locator("#orders").get_by_text(text).click()
+    assert order.value.ok, order.value.text()
+
+
+def heal(page, cluster):
+    click_order(page, "Heal")
+    until(lambda: all(row.get("healthy") for row in cluster.status()), "the cluster to be whole")
+    expect_status(page, cluster)
+
+
+def write(page, text, node=""):
+    if node:
+        page.select_option("#recipient", node)
+    page.fill("#text", text)
+    page.press("#text", "Enter")
 
 
 def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
-    page.fill("#text", "Hello, class <b>")
-    page.press("#text", "Enter")
-    line = page.locator("#entries .mine", has_text="Hello, class <b>")
-    expect(line).to_be_visible(timeout=PATIENCE)
+    write(page, "Hello, class <b>")
+    expect(page.locator("#entries .mine", has_text="Hello, class <b>")).to_be_visible(timeout=PATIENCE)
     assert b"Hello, class <b>\n" in cluster.output.read_bytes()
-    expect(page.locator("#proof")).to_contain_text("each in the file once", timeout=PATIENCE)
+    expect_caption(page, "is decided")
+    expect(page.locator("#proof")).to_contain_text("✓ The file passes", timeout=PATIENCE)
+    expect_status(page, cluster)
 
 
-def test_a_click_kills_the_leader_and_everybody_sees_the_election(page, cluster):
-    page.locator("text=Kill the leader").click()
-    until(lambda: any(row["state"] == "exited" for row in cluster.ps()), "a node to be dead")
-    expect(page.locator("#say")).to_contain_text("It was the leader", timeout=PATIENCE)
-    expect(page.locator("#say")).to_contain_text("and leads term", timeout=PATIENCE)
-    expect(page.locator("#ring .node.off")).to_have_count(1, timeout=PATIENCE)
-    page.locator("#orders >> text=Heal").click()
-    until(lambda: all(row["state"] == "running" for row in cluster.ps()), "all nodes to run")
+def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
+    orders = []
+    page.on("request", lambda request: orders.append(request) if request.url.endswith("/act") else None)
+    click_order(page, "Kill the leader")
+    expect_caption(page, "is down")
+    page.locator("#orders").get_by_text("Kill the leader").press(" ")
+    expect(page.locator("#play")).to_have_text("▶")
+    page.keyboard.press(" ")
+    expect_caption(page, "has two of three votes, and leads term")
+    assert len(orders) == 1
+    assert page.evaluate("votesync.states.timers.size") > 0, "an election timer ran down"
+    expect_status(page, cluster)
+    heal(page, cluster)
 
 
 @pytest.mark.long
 def test_a_line_across_links_cuts_them(page, cluster):
-    box = page.evaluate("(() => { const b = votesync.ring.svg.getBoundingClientRect(); return [b.x, b.y]; })()")
+    expect_status(page, cluster)
+    box = page.locator("#ring").bounding_box()
     first, second, third = page.evaluate("votesync.ring.places")
     middle = [(first[0] + second[0] + third[0]) / 3, (first[1] + second[1] + third[1]) / 3]
-    page.mouse.move(box[0] + middle[0], box[1] + middle[1])
+    page.mouse.move(box["x"] + middle[0], box["y"] + middle[1])
     page.mouse.down()
-    page.mouse.move(box[0] + 2 * (second[0] + first[0]) / 2 - middle[0], box[1] + (second[1] + first[1]) - middle[1], steps=5)
+    page.mouse.move(box["x"] + second[0] + first[0] - middle[0], box["y"] + second[1] + first[1] - middle[1], steps=5)
     page.mouse.up()
     page.locator("#menu >> text=Cut it").click()
-    until(lambda: any("cut" in json.dumps(row, default=str) for row in cluster.status()), "the link to be cut")
     expect(page.locator("#ring .link.cut")).to_have_count(1, timeout=PATIENCE)
-    page.locator("#orders >> text=Heal").click()
-    expect(page.locator("#ring .link.cut")).to_have_count(0, timeout=PATIENCE)
+    expect_status(page, cluster)
+    heal(page, cluster)
+    expect(page.locator("#ring .link.cut")).to_have_count(0)
 
 
 @pytest.mark.long
-def test_a_node_that_is_cut_off_keeps_its_term_and_its_log(page, cluster):
-    page.locator("text=Split the cluster").click()
-    expect(page.locator("#say")).to_contain_text("The network is split", timeout=PATIENCE)
-    expect(page.locator("#say")).to_contain_text("and leads term", timeout=PATIENCE)
-    leader = int(page.locator("#ring .node.leading").get_attribute("data-node"))
-    cluster.send("Without the old leader", node=leader)
-    expect(page.locator("#entries")).to_contain_text("Without the old leader", timeout=PATIENCE)
-    alone = int(page.locator("#ring .node", has_text="waits for a leader").get_attribute("data-node"))
-    nodes = page.evaluate("votesync.player.look.nodes")
-    assert nodes[alone]["term"] < nodes[leader]["term"]
-    assert nodes[alone]["last"] < nodes[leader]["last"]
-    page.locator("#orders >> text=Heal").click()
-    expect(page.locator("#ring .link.cut")).to_have_count(0, timeout=PATIENCE)
+def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, cluster):
+    expect_status(page, cluster)
+    alone = page.locator("#ring .node.leading").get_attribute("data-node")
+    click_order(page, "Split the cluster")
+    write(page, "From the smaller side", alone)
+    expect(page.locator("#waiting")).to_contain_text(f"waits at node {alone}")
+    expect_caption(page, "and leads term")
+    cluster.send("Without the old leader", node=(int(alone) + 1) % 3)
+    expect_status(page, cluster)
+    assert page.evaluate(DRAWN)[alone][2] < max(node[2] for node in page.evaluate(DRAWN).values())
+    heal(page, cluster)
+    expect_caption(page, f"Node {alone} catches up")
+    expect(page.locator("#waiting li")).to_have_count(0, timeout=PATIENCE)
+    expect_status(page, cluster)
 
 
 @pytest.mark.long
 def test_split_the_vote_kills_the_leader_on_slow_links_and_a_new_one_is_elected(page, cluster):
     """Whether the vote does split is chance, so that is not asserted."""
-
-    def leaders():
-        return {row["node"]: row["term"] for row in cluster.status() if row.get("role") == "leader"}
-
-    until(lambda: len(leaders()) == 1 and all(row.get("healthy") for row in cluster.status()), "the cluster to be whole")
-    with page.expect_response("**/act") as order:
-        page.locator("text=Split the vote").click()
-    (dead,) = [row["node"] for row in cluster.status() if row["state"] == "exited"]
-    assert order.value.json()["text"].startswith(f"Killed node {dead} while all links are slow")
-    expect(page.locator("#say")).to_contain_text("It was the leader", timeout=PATIENCE)
-    assert any("take 300 ms longer" in text for text in page.evaluate("votesync.run.moments.map((moment) => moment.text)"))
-    until(lambda: leaders() and not any(row.get("faults") for row in cluster.status()), "a new leader, and fast links again")
-    page.locator("#orders >> text=Heal").click()
-    until(lambda: all(row["state"] == "running" for row in cluster.ps()), "all nodes to run")
+    click_order(page, "Split the vote")
+    expect_caption(page, "delay 300 ms")
+    expect_caption(page, "and leads term")
+    until(lambda: not any(row.get("faults") for row in cluster.status()), "fast links again")
+    expect_status(page, cluster)
+    heal(page, cluster)
 
 
-def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page):
+def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page, cluster):
     for choice, frozen in (("Freeze it", 1), ("Resume it", 0)):
         page.locator("[data-node='1']").press("Enter")
         page.locator(f"#menu >> text={choice}").press("Enter")
         expect(page.locator("#ring .node.frozen")).to_have_count(frozen, timeout=PATIENCE)
+    expect_status(page, cluster)
     page.locator("[data-link='0-1']").press("Enter")
     expect(page.locator("#menu")).to_contain_text("The link 0–1")
 
 
-def test_a_lesson_has_a_caption_for_each_step(page):
+@pytest.mark.long
+@pytest.mark.parametrize("name", SUMMARIES)
+def test_each_step_of_a_lesson_comes_true_on_three_nodes(page, cluster, name):
+    heal(page, cluster)
+    page.evaluate("votesync.player.speed = 20")
     page.locator("#orders >> text=Lessons").click()
-    expect(page.locator("#menu button")).to_have_count(6)
+    page.locator("#menu").get_by_text(SUMMARIES[name]).click()
+    lesson = page.locator("#lesson")
+    is_last = False
+    while not is_last:
+        lesson.get_by_role("button", name="Do it").click()
+        page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
+        assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
+        assert "five" not in lesson.locator("p").inner_text()
+        expect_status(page, cluster)
+        is_last = lesson.get_by_role("button", name="Finish").is_visible()
+        lesson.get_by_role("button", name="Finish" if is_last else "Next step").click()
+    expect(lesson).to_be_hidden()
+
+
+def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
+    heal(page, cluster)
+    page.locator("#orders >> text=Lessons").click()
     page.locator("#menu button").first.click()
-    page.get_by_role("button", name="Do it").click()
-    expect(page.locator("#lesson")).to_contain_text("Look:", timeout=PATIENCE)
+    with page.expect_response(lambda response: '"do"' in (response.request.post_data or "")):
+        page.get_by_role("button", name="Do it").click()
+        page.locator("#play").click()
+    expect(page.locator("#lesson p")).to_contain_text("A client sends a line")
+    page.locator("#play").click()
+    expect(page.locator("#lesson p")).to_contain_text("as soon as two of three nodes", timeout=PATIENCE)
+    assert any("for good" in caption for caption in page.evaluate("captions"))
     page.get_by_role("button", name="End", exact=True).click()
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
 
 
-def test_guests_watch_and_write_but_break_nothing(open_page, server):
-    page = open_page(server["url"].partition("#")[0], 390, 844)
-    expect(page.locator("#write")).to_be_visible(timeout=PATIENCE)
-    expect(page.locator("#orders")).to_be_hidden()
-    page.fill("#text", "From the last row")
-    page.press("#text", "Enter")
-    expect(page.locator("#entries .mine", has_text="From the last row")).to_be_visible(timeout=PATIENCE)
-    assert page.request.post(f"{page.url}act", data={"verb": "kill", "words": ["leader"]}).status == 403
+def test_guests_write_and_follow_the_presenter_but_break_nothing(open_page, server, page):
+    guest = open_page(server["guests"], 390, 844)
+    expect(guest.locator("#write")).to_be_visible(timeout=PATIENCE)
+    expect(guest.locator("#orders")).to_be_hidden()
+    write(guest, "From the last row")
+    expect(guest.locator("#entries .mine", has_text="From the last row")).to_be_visible(timeout=PATIENCE)
+    for path in ("act", "view", "guests"):
+        assert guest.request.post(f"{guest.url}{path}", data={"verb": "kill", "words": ["leader"]}).status == 403
+
+    page.keyboard.press("Home")
+    page.keyboard.press("ArrowRight")
+    position = "[votesync.player.scene.start, votesync.player.ms, votesync.player.playing]"
+    until(lambda: guest.evaluate(position) == page.evaluate(position), "the guest to show what the presenter shows")
+    guest.locator("#play").click()
+    expect(guest.locator("#follow")).to_have_attribute("aria-pressed", "false")
+
+    page.locator("#share").click()
+    page.locator("#guests").uncheck()
+    expect(guest.locator("#write")).to_be_hidden(timeout=PATIENCE)
+    assert guest.request.post(f"{guest.url}messages", data={"text": "Still here"}).status == 429
+    with page.expect_response("**/guests"):
+        page.locator("#guests").check()
+
+
+@pytest.mark.long
+def test_the_eighth_tab_of_a_browser_can_act_and_gets_updates(page, server, cluster):
+    for _ in range(7):
+        page.evaluate("votesync.player.toggle(false)")  # it needs no processor meanwhile
+        page = page.context.new_page()
+        page.goto(server["url"])
+        expect(page.locator("#orders")).to_be_visible(timeout=PATIENCE)
+    write(page, "From the eighth tab")
+    expect(page.locator("#entries .mine", has_text="From the eighth tab")).to_be_visible(timeout=PATIENCE)
+    expect(page.locator("#now")).to_have_text("live")
 
 
 @pytest.mark.parametrize(("path", "body", "code"), [("act", "[]", 400), ("act", '{"verb": "x"}', 409), ("messages", "{}", 400)])
@@ -160,7 +276,30 @@ def test_a_refusal_has_a_sentence_for_the_page(server, path, body, code):
 @pytest.mark.long
 def test_a_damaged_file_turns_the_proof_red_although_it_has_not_grown(page, cluster):
     expect(page.locator("#proof")).to_contain_text("✓", timeout=PATIENCE)
-    for byte, sign in ((b"X", "✗ framing"), (b"C", "✓")):
+    for byte, sign in ((b"X", "✗ The file violates framing"), (b"C", "✓")):
         with cluster.output.open("r+b") as file:
             file.write(byte)
         expect(page.locator("#proof")).to_contain_text(sign, timeout=PATIENCE)
+
+
+@pytest.mark.long
+def test_the_page_follows_a_cluster_that_grows_loses_its_majority_and_is_removed(open_page, tmp_path):
+    with Cluster(3, directory=tmp_path / "grows") as cluster, serve(cluster) as server:
+
+        def run(*words):
+            subprocess.run([sys.executable, "-P", "-m", "votesync_cli", *words], cwd=cluster.directory, check=True)
+
+        page = open_as_presenter(open_page, server)
+        page.evaluate("votesync.player.speed = 20")
+        run("up", "--nodes", "5")
+        expect(page.locator("#ring .node")).to_have_count(5, timeout=PATIENCE)
+        write(page, "Through a new node", "4")
+        expect_caption(page, "Three of five have it on disk")
+        assert cluster.output.read_bytes().count(b"Through a new node") == 1
+        expect_status(page, cluster)
+        run("kill", "majority")
+        expect_caption(page, "A majority takes three of five nodes, so nothing can be decided.")
+        expect_status(page, cluster)
+        run("down")
+        expect(page.locator("#now")).to_have_text("cluster down", timeout=PATIENCE)
+        expect(page.locator("#ring .node.off")).to_have_count(5, timeout=PATIENCE)

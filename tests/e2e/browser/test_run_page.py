@@ -27,6 +27,13 @@ def go_to(page: Page, index: int, share: float = 0.0) -> None:
     )
 
 
+DECIDED_FOR_MS = """() => {
+  const film = votesync.filmOf(votesync.run.rounds[0]);
+  const looks = Array.from({ length: film.length / 10 }, (_, step) => film.look(10 * step));
+  return 10 * looks.filter((look) => look.isDecided && !look.isWritten && (look.writer ?? look.nextWriter) === null).length;
+}"""
+
+
 def test_a_round_is_told_from_its_ballot_to_the_file(open_page, made):
     page = open_page(made.as_uri())
     sentences = []
@@ -37,6 +44,7 @@ def test_a_round_is_told_from_its_ballot_to_the_file(open_page, made):
     assert sentences[0] == "Three messages have come in. Node 0 collects them for round 2."
     assert sentences[1] == "Node 0 proposes round 2 with three messages, and asks everybody for a vote."
     assert "Three of five have it on disk: round 2 is decided." in sentences
+    assert page.evaluate(DECIDED_FOR_MS) >= 1500, "long enough to be read at normal speed"
     writers = sentences[-4:-1]
     assert writers == ["Only node 1 may write now.", "Only node 0 may write now.", "Only node 3 may write now."]
     assert sentences[-1] == "Round 2 is in the file, for good."
@@ -92,7 +100,7 @@ def test_a_click_on_a_line_explains_it(open_page, made):
 def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#proof")).to_have_class("broken")
-    expect(page.locator("#proof")).to_contain_text("order: its time is less")
+    expect(page.locator("#proof")).to_contain_text("The file violates order")
     expect(page.locator("#detail")).to_contain_text("A promise is broken")
     expect(page.locator("#detail pre")).to_contain_text("line 13\nContainer 3")
     assert shown(page).startswith("A promise is broken: its time is less")
@@ -130,7 +138,7 @@ def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_pat
 def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_page, tmp_path):
     page = open_page(make_page(tmp_path, story(), "--clients").as_uri())
     assert page.evaluate("votesync.run.lanes.length") == 10
-    go_to(page, 2, 0.02)
+    go_to(page, 2)
     assert page.evaluate("votesync.player.look.flying.some((arrow) => arrow.kind === 'send')")
 
 

@@ -1,0 +1,54 @@
+// Lessons: a caption for each step. Its conclusion waits until the page has played what the step caused.
+const lesson = {
+  step: null,
+  isPlayed: false,
+  take(step) {
+    this.step = step;
+    this.isPlayed = false;
+    this.draw();
+  },
+  // Called for each frame of the player.
+  watch(scene, isOver) {
+    if (this.step?.state !== "done" || this.isPlayed) return;
+    const next = run.scenes[run.scenes.indexOf(scene) + 1];
+    this.isPlayed = scene.start > this.step.until || (isOver && !(next?.start <= this.step.until));
+    if (this.isPlayed) this.draw();
+  },
+  draw() {
+    const { step } = this;
+    const box = $("lesson");
+    box.hidden = !step;
+    document.body.classList.toggle("in-lesson", Boolean(step));
+    filePanel.redraw();
+    if (!step) return;
+    const isConcluded = step.state === "failed" || this.isPlayed;
+    box.dataset.state = step.state === "done" && !isConcluded ? "running" : step.state;
+    box.replaceChildren(
+      make("p", isConcluded ? step.conclusion : step.words),
+      make("code", `${step.number} of ${step.steps}   $ ${step.command}`),
+    );
+    if (isConcluded && step.output) box.append(make("pre", step.output));
+    if (!acts.can) return;
+    if (step.state === "ready") box.append(this.makeButton("Do it", "do"));
+    else if (!isConcluded) box.append(make("button", "Watch …", { disabled: "" }));
+    else if (step.state === "done") box.append(this.makeButton(step.number < step.steps ? "Next step" : "Finish", "next"));
+    box.append(this.makeButton("End", "end"));
+  },
+  makeButton(text, op) {
+    return makeButton(text, async ({ target }) => {
+      target.disabled = true;
+      const awaited = op === "do" ? player.awaitEffect() : null;
+      await acts.post("lesson", { op });
+      player.stopAwaiting(awaited);
+    });
+  },
+  openMenu(lessons, from) {
+    const start = (name) => {
+      menu.close();
+      acts.post("lesson", { op: "start", name });
+    };
+    const box = from.getBoundingClientRect();
+    const choices = lessons.map(([name, summary]) => [summary, () => start(name)]);
+    menu.open("Play a lesson", choices, box.left, box.bottom + 6, from);
+  },
+};

@@ -1,0 +1,77 @@
+// The state of the cluster at any time. Python computes it from the vote logs; this file only looks it up.
+const DECIDED = -1; // in place of a node: the last round that is known to be decided
+const MAX_POINTS = 100000; // a page that stays open for days forgets the older half
+const UNKNOWN_NODE = { process: "unknown", role: null, term: null, leader: null, terms: [], fault: "" };
+const UNKNOWN_STATE = {
+  nodes: {},
+  members: [],
+  voters: [],
+  leaders: [],
+  decidedTerms: [],
+  links: {},
+  hasMajority: null,
+  canDecide: false,
+  isDown: false,
+  summary: "",
+  outlook: "",
+};
+
+// Values that each hold from a time on.
+class Track {
+  points = [];
+  add(start, value) {
+    const last = this.points.at(-1);
+    if (last?.start > start) return; // sent twice
+    if (last?.start === start) this.points.pop();
+    this.points.push({ start, value });
+    if (this.points.length > MAX_POINTS) this.points.splice(0, MAX_POINTS / 2);
+  }
+  at(t) {
+    return this.points[after(this.points, t) - 1]?.value;
+  }
+}
+
+const termAt = (terms, round) => terms.findLast(([first]) => first <= round)?.[1] ?? null;
+
+const states = {
+  frames: new Track(),
+  progress: new Map(),
+  timers: new Map(),
+  add({ frames, progress, timers }) {
+    let nodes = {};
+    for (const [t, frame] of frames) {
+      nodes = { ...nodes, ...frame.nodes };
+      this.frames.add(t, { ...frame, nodes });
+    }
+    for (const [t, node, round] of rowsOf(progress, 3)) {
+      if (!this.progress.has(node)) this.progress.set(node, new Track());
+      this.progress.get(node).add(t, round);
+    }
+    for (const [node, start, end, timeout] of timers) {
+      if (!this.timers.has(node)) this.timers.set(node, new Track());
+      this.timers.get(node).add(start, { start, end, timeout });
+    }
+  },
+  at(t) {
+    const frame = this.frames.at(Math.max(0, t)) ?? UNKNOWN_STATE;
+    const members = frame.members.length ? frame.members : run.nodeIds;
+    const nodes = {};
+    for (const id of members) {
+      const node = frame.nodes[id] ?? UNKNOWN_NODE;
+      nodes[id] = { ...node, last: this.roundAt(id, t), timer: node.process === "running" ? this.timerAt(id, t) : null };
+    }
+    return { ...frame, members, nodes, decided: this.roundAt(DECIDED, t) ?? 0 };
+  },
+  roundAt(node, t) {
+    const round = this.progress.get(node)?.at(Math.max(0, t)) ?? -1;
+    return round < 0 ? null : round;
+  },
+  // The share of its election timeout that a follower has left, or null while it hears its leader.
+  timerAt(node, t) {
+    const timer = this.timers.get(node)?.at(t);
+    if (!timer || t >= timer.end) return null;
+    return Math.max(0, 1 - (t - timer.start) / timer.timeout);
+  },
+};
+
+run.take({ ...data, rows: data.rounds });

@@ -1,0 +1,113 @@
+"""Runs `votesync verify` for the page whenever the file has changed, and says so when the verdict is out of date."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from node_runtime import platform
+from votesync_cli.insight.timeline.page import proof
+from votesync_cli.jsonlines import json_objects
+from votesync_cli.live.hub import Hub
+from votesync_cli.live.watch import ClusterWatcher, read_file_stamp
+
+PAUSE_FACTOR = 15  # the next check waits this many times the processor time of the last one,
+MIN_PAUSE = 3.0  # and at least so many seconds
+OUTDATED_AFTER = 20.0  # seconds for which a verdict stands although the file has changed
+
+RunVerify = Callable[[], subprocess.CompletedProcess[str]]
+
+
+class FileChecker(threading.Thread):
+    """Publishes the `proof` and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
+
+    def __init__(self, run_verify: RunVerify, watcher: ClusterWatcher, hub: Hub) -> None:
+        super().__init__(name="checker", daemon=True)
+        self._run_verify = run_verify
+        self._watcher = watcher
+        self._hub = hub
+        self._proof: dict[str, Any] | None = None
+        self._checked_at = ""
+        self._reason = ""  # why the verdict is out of date, as published
+
+    def run(self) -> None:
+        """Check until the watcher stops. A check reads the whole run, which would slow a busy cluster down, so it waits."""
+        checked = (0, 0)
+        next_check = 0.0
+        unchanged_at = time.monotonic()
+        while not self._watcher.stopped.wait(0.5):
+            now = time.monotonic()
+            stamp = read_file_stamp(self._watcher.project.output)
+            if stamp == checked or not (stamp[0] or checked[0]) or not self._watcher.filter.is_measured:
+                unchanged_at = now
+            elif self._watcher.filter.every > 1:
+                self._publish_outdated("Not checked while the cluster is busy.")
+            elif now >= next_check:
+                checked = stamp
+                effort = _measure_effort()
+                self.check()
+                unchanged_at = time.monotonic()
+                next_check = unchanged_at + max(MIN_PAUSE, PAUSE_FACTOR * (_measure_effort() - effort))
+            elif now - unchanged_at > OUTDATED_AFTER:
+                self._publish_outdated("The file has changed since the last check.")
+
+    def check(self) -> None:
+        """Run one check, and publish its verdict or why there is none."""
+        slow = threading.Timer(OUTDATED_AFTER, self._publish_outdated, ["The file is being checked."])
+        slow.daemon = True
+        slow.start()
+        try:
+            done = self._run_verify()
+        except subprocess.TimeoutExpired as error:
+            self._publish_outdated(f"Not checked: that took more than {error.timeout:g} seconds. Run `votesync verify`.")
+            return
+        except OSError as error:
+            self._publish_outdated(f"Not checked: {error.strerror}.")
+            return
+        finally:
+            slow.cancel()
+        rows = list(json_objects(done.stdout.splitlines()))
+        verdict = proof(rows)
+        if verdict is None:
+            reason = done.stderr.strip().partition("\n")[0] or f"verify ended with exit code {done.returncode}."
+            self._publish_outdated(f"Not checked: {reason}")
+            return
+        self._proof = verdict
+        self._checked_at = time.strftime("%H:%M:%S")
+        self._reason = ""
+        self._hub.publish("violations", self._locate_violations(rows))
+        self._hub.publish("proof", verdict)
+
+    def _publish_outdated(self, reason: str) -> None:
+        """Replace the verdict by a reason. A broken rule stays, since waiting does not repair it."""
+        last = self._proof
+        if reason == self._reason or (last is not None and last["verdict"] == "FAIL"):
+            return
+        self._reason = reason
+        rules = [] if last is None else last["rules"]
+        before = "" if last is None else f"At {self._checked_at}: {last['text']}"
+        self._hub.publish("proof", {"verdict": "", "text": reason, "before": before, "rules": rules})
+
+    def _locate_violations(self, rows: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
+        """Return each broken rule at the round that its counterexample names, or else at the present."""
+        chronicle = self._watcher.chronicle
+        violations = []
+        for row in rows:
+            if row.get("status") != "FAIL":
+                continue
+            example = row.get("counterexample") or {}
+            named = [vote["round"] for vote in example.get("votes") or () if isinstance(vote.get("round"), int)]
+            rounds = (candidate[:3] for candidate in list(chronicle.rows) if candidate[0] in named)
+            number, start, took = next(rounds, [None, chronicle.end, 0])
+            violations.append([row["rule"], start, took, number, example.get("what") or row["detail"]])
+        return violations
+
+
+def _measure_effort() -> float:
+    """Return the processor seconds of this process's children, which a busy machine does not add to. Windows counts none."""
+    times = os.times()
+    return times.children_user + times.children_system if platform.IS_POSIX else time.monotonic()

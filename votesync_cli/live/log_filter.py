@@ -1,0 +1,110 @@
+"""Chooses the lines of a busy cluster's vote logs that the page needs, without decoding the others. Pure.
+
+The page needs all lines of every k-th round, and all events between the rounds. To know how long a node's log is, it also needs
+the last `ballot`, `vote` and `decided` before each of these lines.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+from votesync_cli.votes.events import AboutRound, Vote
+from votesync_cli.votes.sampling import sampling_interval
+
+BUSY_RATE = 24.0  # rounds per second above which they are sampled
+SHOWN_RATE = 3.0  # rounds per second that are kept then; the page takes seconds to play one
+PERIOD = 1.0  # seconds between measurements of the rate
+
+_OTHER_EVENT = re.compile(rb'"event": ?"(?!(?:ballot|vote|decided|grant|turn|written)")')
+_ROUND = re.compile(rb'"round": ?(\d{1,18})')
+_PROGRESS_EVENTS = (b'"event":"ballot"', b'"event":"vote"', b'"event":"decided"')
+
+
+class LogFilter:
+    """Keeps every round while the cluster is calm, and every `every`-th one while it is busy."""
+
+    def __init__(self) -> None:
+        self.every = 1
+        self.is_measured = False
+        self._highest = 0
+        self._changed_after = 0  # the last round that had been seen when `every` changed
+        self._measured: tuple[float, int] | None = None  # when, and the highest round by then
+
+    def sieve(self, text: bytes) -> bytes:
+        """Return the needed lines among some whole lines of one node's log."""
+        every = self.every
+        positions = []
+        previous = 0
+        for match in _ROUND.finditer(text):
+            index = int(match[1])
+            # The first line past a multiple may be a vote on several rounds that includes that multiple.
+            if index % every == 0 or (previous and index // every > previous // every):
+                positions.append(match.start())
+            if index > previous:
+                previous = index
+        self._highest = max(self._highest, previous)
+        return text if every == 1 else keep_state_lines(text, positions)
+
+    def is_shown(self, event: AboutRound) -> bool:
+        """Whether an event belongs to a round of which all lines are kept."""
+        first = event.first if isinstance(event, Vote) else event.round
+        multiple = event.round - event.round % self.every
+        return multiple >= first and multiple > self._changed_after
+
+    def measure(self, now: float) -> None:
+        """Adapt the sampling to the rate of rounds, at most once per period."""
+        if self._measured is not None:
+            since, highest = self._measured
+            if now - since < PERIOD:
+                return
+            self._adapt((self._highest - highest) / (now - since))
+        self._measured = (now, self._highest)
+
+    def _adapt(self, rate: float) -> None:
+        self.is_measured = True
+        is_busy = rate > (BUSY_RATE if self.every == 1 else BUSY_RATE / 2)
+        wanted = sampling_interval(rate, SHOWN_RATE) if is_busy else 1
+        is_small_step_down = 1 < wanted < self.every <= 2.5 * wanted  # not worth a change
+        if wanted != self.every and not is_small_step_down:
+            if self.every > 1:
+                self._changed_after = self._highest
+            self.every = wanted
+
+
+def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:
+    """Return the lines at these positions, those about no round, and the last progress before each of them and the end."""
+    wanted = sorted([*positions, *(match.start() for match in _OTHER_EVENT.finditer(text))])
+    starts: set[int] = set()
+    floor = 0
+    for position in [*wanted, len(text)]:
+        found = [position, *(text.rfind(event, floor, position) for event in _PROGRESS_EVENTS)]
+        starts.update(text.rfind(b"\n", 0, place) + 1 for place in found if 0 <= place < len(text))
+        floor = position
+    return b"".join(text[start : text.index(b"\n", start) + 1] for start in sorted(starts))
+
+
+def read_state_lines(pieces: Iterable[bytes], until: float) -> Iterator[bytes]:
+    """Return the lines that tell the state of a node before a time, in Unix seconds. Its log comes in pieces of any size."""
+    rest = b""
+    for piece in pieces:
+        text, newline, rest = (rest + piece).rpartition(b"\n")
+        text += newline
+        end = _find_time(text, until)
+        yield from keep_state_lines(text[:end]).splitlines()
+        if end < len(text):
+            return
+
+
+_TIME = re.compile(rb'"ts": ?(\d{1,12}(?:\.\d{1,9})?)')
+
+
+def _find_time(text: bytes, until: float) -> int:
+    """Return where the first line begins that is not older than a time; the end of the text if its last line is older."""
+    last = _TIME.search(text, text.rfind(b"\n", 0, -1) + 1)
+    if last is not None and float(last[1]) < until:
+        return len(text)
+    for match in _TIME.finditer(text):
+        if float(match[1]) >= until:
+            return text.rfind(b"\n", 0, match.start()) + 1
+    return len(text)
