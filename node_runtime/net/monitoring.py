@@ -15,6 +15,7 @@ from node_runtime.tls import monitoring_token
 
 MAX_HEAD = 16 * 1024  # bytes of a request
 METRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
 _TEXT = "text/plain; charset=utf-8"
 _PHRASES = {
     200: "OK",
@@ -31,6 +32,10 @@ _START = re.compile(rb"[A-Z]{1,16}(?: |\Z)")
 _REQUEST = re.compile(rb"([A-Z]{1,16}) (?:http://[^/ ]*)?([^ ?]+)\S* HTTP/1\.\d\r?\Z")
 _END = re.compile(rb"\n\r?\n")
 _TOKEN = re.compile(rb"\nauthorization:[ \t]*bearer +(\S+)", re.IGNORECASE)
+_ACCEPT = re.compile(rb"\naccept:([^\n]*)", re.IGNORECASE)
+_QUALITY = re.compile(rb";\s*q=([01](?:\.\d*)?)")
+_SUFFIXED = re.compile(r"^# TYPE (\S+) (counter|info)\n# HELP \1 ", re.MULTILINE)
+_OPENMETRICS_ONLY = re.compile(r"^# (?:UNIT .*|EOF)\n", re.MULTILINE)
 
 
 def is_http(start: bytes) -> bool:
@@ -42,6 +47,29 @@ def is_http(start: bytes) -> bool:
     if is_whole and not line.endswith(b"\r") and not any(path in line for path in _PATHS):
         return False
     return _START.match(start) is not None
+
+
+def prefers_plain_text(head: bytes) -> bool:
+    """Whether the `Accept` fields of a request rank text/plain above OpenMetrics, which is the default."""
+    qualities: dict[bytes, float] = {}
+    for choice in b",".join(_ACCEPT.findall(head)).lower().split(b","):
+        kind = choice.partition(b";")[0].strip()
+        stated = _QUALITY.search(choice)
+        quality = float(stated[1]) if stated else 1.0
+        qualities[kind] = max(quality, qualities.get(kind, 0.0))
+    plain = qualities.get(b"text/plain", qualities.get(b"text/*", 0.0))
+    return plain > qualities.get(b"application/openmetrics-text", 0.0)
+
+
+def to_prometheus_text(openmetrics: str) -> str:
+    """Convert metrics to Prometheus's older text format, which names a family like its samples and has no type `info`."""
+
+    def rename(family: re.Match[str]) -> str:
+        if family[2] == "counter":
+            return f"# TYPE {family[1]}_total counter\n# HELP {family[1]}_total "
+        return f"# TYPE {family[1]}_info gauge\n# HELP {family[1]}_info "
+
+    return _SUFFIXED.sub(rename, _OPENMETRICS_ONLY.sub("", openmetrics))
 
 
 def response(status: int, body: str, kind: str = _TEXT, *, fields: str = "", has_body: bool = True) -> str:
@@ -102,6 +130,8 @@ class MonitoringTalk:
             self._refuse(404, "not_found", "there is only /health and /metrics", has_body=has_body)
         elif method not in {b"GET", b"HEAD"}:
             self._refuse(405, "bad_method", "only GET and HEAD", "Allow: GET, HEAD\r\n")
+        elif path == b"/metrics" and prefers_plain_text(head):
+            self._finish(response(200, to_prometheus_text(self._port.metrics()), PROMETHEUS, has_body=has_body))
         elif path == b"/metrics":
             self._finish(response(200, self._port.metrics(), METRICS, has_body=has_body))
         else:

@@ -2,13 +2,19 @@
 
 import asyncio
 import http.client
+import shutil
 import ssl
+import subprocess
 from collections.abc import Mapping
+from pathlib import Path
 
 import pytest
 
+from node_runtime.metrics import Facts, metrics_of
+from node_runtime.net.monitoring import prefers_plain_text, to_prometheus_text
 from node_runtime.tls import NODE_NAME, read_token
 from tests.component.gateway_node import OneNode
+from tests.scenarios.harness import Group
 from tests.waiting import eventually
 from votesync_cli.project.authority import open_authority
 
@@ -43,6 +49,8 @@ async def test_requests_are_answered_as_http_wants_it():
         kind = "application/openmetrics-text; version=1.0.0; charset=utf-8"
         assert await ask("GET", "/metrics?x=1") == (200, kind, "# EOF\n")
         assert await ask("HEAD", "/metrics") == (200, kind, "")
+        plain = await asyncio.to_thread(request, node.address.port, "GET", "/metrics", {"Accept": "text/plain"})
+        assert plain == (200, "text/plain; version=0.0.4; charset=utf-8", "")
         assert (await ask("GET", "/"))[0] == 404
         assert (await ask("POST", "/metrics"))[0] == 405
         node.leader = False
@@ -92,3 +100,36 @@ async def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path
         assert (await say(node, "GET /metrics HTTP/1.1\r\n\r\n")).startswith("HTTP/1.1 401 ")
         assert "wrong_token" in await say(node, f'{{"op":"status","token":"{token}"}}\n')
         assert node.refused == ["wrong_token", "wrong_token", "no_token", "wrong_token"]
+
+
+@pytest.mark.parametrize(
+    ("accept", "is_plain"),
+    [
+        ("*/*", False),
+        ("text/plain", True),
+        ("TEXT/PLAIN; version=0.0.4;q=0.3, */*;q=0.1", True),
+        ("application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1", False),
+        ("application/openmetrics-text;q=0.2,text/*", True),
+        ("text/plain;q=0", False),
+    ],
+)
+def test_the_format_of_metrics_follows_the_accept_field(accept, is_plain):
+    assert prefers_plain_text(f"GET /metrics HTTP/1.1\r\nAccept: {accept}\r\nHost: x".encode()) is is_plain
+
+
+def plain_metrics():
+    facts = Facts("c", True, 1, 1, 0, {("client", "garbage"): 1}, {1: True}, {})
+    return to_prometheus_text(metrics_of(Group().elect().state, facts))
+
+
+def test_in_the_older_format_each_family_is_named_like_its_samples():
+    text = plain_metrics()
+    assert "# TYPE votesync_node_info gauge\n# HELP votesync_node_info " in text
+    assert "# TYPE votesync_rounds_total counter\n# HELP votesync_rounds_total " in text
+    assert {line.split()[1] for line in text.splitlines() if line.startswith("#")} == {"TYPE", "HELP"}
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed (Debian: prometheus)")
+def test_promtool_accepts_the_metrics_and_the_alerts():
+    subprocess.run(["promtool", "check", "metrics"], input=plain_metrics(), text=True, check=True)
+    subprocess.run(["promtool", "check", "rules", Path(__file__).parents[2] / "examples/monitoring/alerts.yml"], check=True)
