@@ -23,6 +23,7 @@ from benchmarks import (
     report,
     round_cost,
     single,
+    start,
     store,
     tables,
     watching,
@@ -65,6 +66,7 @@ RUNS: Mapping[str, Run] = {
     "catch-up": lambda o: bounds.catch_up(o.dir, full=o.full),
     "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 30.0)),
     "many-sessions": lambda o: bounds.many_sessions(o.dir, 10_000_000 if o.full else 300_000),
+    "start": lambda o: start.start(o.dir, o.repetitions or 3),
     "slow-disk": lambda o: single.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
     "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 3, o.only or ()),
 }

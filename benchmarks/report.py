@@ -11,7 +11,7 @@ from benchmarks.store import say
 
 DOCS = ROOT / "docs"
 PLOTS = DOCS / "performance"
-BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "floods")
+BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "start", "floods")
 PAGES: Mapping[str, Sequence[str]] = {
     "PERFORMANCE.md": [name for name in tables.RENDERERS if name not in BOUNDS],
     "RELIABILITY.md": BOUNDS,

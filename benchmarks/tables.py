@@ -220,7 +220,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "top": facts,
     "live": facts,
     "frames": facts,
-    **dict.fromkeys(("catch-up", "steady", "many-sessions", "slow-disk"), facts),
+    **dict.fromkeys(("catch-up", "steady", "many-sessions", "slow-disk", "start"), facts),
     "floods": floods,
 }
 
