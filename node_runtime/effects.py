@@ -12,13 +12,16 @@ from typing import Any, Protocol
 from node_runtime.checkpoints.chores import Chores
 from node_runtime.checkpoints.job import Workplace
 from node_runtime.core.consensus import Core
+from node_runtime.core.health import NO_QUORUM, explain_timeout
 from node_runtime.core.intake import Accepted, Answer, Refused
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import (
+    FILE,
     Compare,
     Compared,
     Copied,
     Copy,
+    Damage,
     FileFailed,
     FileShort,
     FileSynced,
@@ -38,9 +41,9 @@ from node_runtime.state_log import StateLog, watched_fields
 COMPARE_BYTES = 4 * 1024 * 1024
 SCRUB_BYTES = 256 * 1024
 REASONS = {  # why a message was refused, for people
-    "no_quorum": "no majority decided this message in time; send it again",
     "gap": "seq {seq} leaves a gap; expected {expected}",
     "conflict": "seq {seq} of session {session} is already used by another message; send this one in a new session",
+    "damaged": "this node cannot compare seq {seq} with the first copy, which is damaged on its disk; use another node",
     "busy": "this node is busy checking earlier messages; send it again",
 }
 
@@ -82,6 +85,7 @@ class Duties:
         self._file = file
         self._outside = outside
         place = Workplace(core.state, journal, file, outside.later, partial(outside.broadcast, bulk=True), outside.trace)
+        self._place = place
         self.chores = Chores(place)
         self._state_log = StateLog(outside.trace)
 
@@ -106,8 +110,8 @@ class Duties:
         back += [*map(self._copy, out.copies), *map(self._write, out.writes)]
         for compare in out.compare:
             self._compare(compare)
-        for answer in out.answers:
-            self.answer(answer)
+        if out.answers:
+            self.answer_all(out.answers)
         if out.sync:
             self._outside.sync(out.sync[-1])
         if out.check:
@@ -154,6 +158,7 @@ class Duties:
                 self._outside.later(FileShort())
             elif state.has_copy and size > state.log.last.end and _knows_all(state):
                 self._file.cut(state.log.last.end)
+                self._place.report_repair(Damage(FILE, state.log.last.end, size))
         except FileDiskError as error:
             self._outside.later(FileFailed(error.fact))
 
@@ -197,27 +202,35 @@ class Duties:
         if previous is not None:
             self._outside.broadcast(group, previous, bulk=bulk)
 
-    def answer(self, answer: Answer) -> None:
-        """Tell a client."""
-        if isinstance(answer, Accepted):
-            answer.client.committed(answer.session, answer.rows, again=answer.again)
-        elif isinstance(answer, Refused):
-            text = REASONS[answer.code].format(**answer._asdict())
-            retry = answer.code != "conflict"
-            answer.client.failed(answer.session, answer.seq, answer.code, text, retry, answer.expected)
-        else:
-            answer.client(answer.last)
+    def answer_all(self, answers: Iterable[Answer]) -> None:
+        """Send answers to clients. A message that has run out of time gets the reason that `health` finds."""
+        timeout = None
+        for answer in answers:
+            if isinstance(answer, Accepted):
+                answer.client.committed(answer.session, answer.rows, again=answer.again)
+            elif not isinstance(answer, Refused):
+                answer.client(answer.last)
+            elif answer.code == NO_QUORUM:
+                timeout = timeout or explain_timeout(self._core.state)
+                answer.client.failed(answer.session, answer.seq, timeout.code, f"{timeout.why}; send it again", True, None)
+            else:
+                text = REASONS[answer.code].format(**answer._asdict())
+                retry = answer.code != "conflict"
+                answer.client.failed(answer.session, answer.seq, answer.code, text, retry, answer.expected)
 
     def _compare(self, order: Compare) -> None:
         """Compare a part of the file with the log and repair it; the next part comes after what else has arrived."""
         try:
             if order.reopen:
                 self._file.reopen()
-            self._outside.later(self._compare_part(order))
+            result = self._compare_part(order)
+            if result is not None:
+                self._outside.later(result)
         except FileDiskError as error:
             self._outside.later(FileFailed(error.fact))
 
-    def _compare_part(self, order: Compare) -> Compared | FileFailed:
+    def _compare_part(self, order: Compare) -> Compared | FileFailed | None:
+        """Compare one part. A scrub has no result while the journal is damaged there; it is repeated after the repair."""
         log = self._core.state.log
         size = self._file.size()
         after, most = min(order.after, order.upto), SCRUB_BYTES if order.scrub else COMPARE_BYTES
@@ -231,9 +244,12 @@ class Duties:
                 f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
             )
         after = max(after, log.base.index)
-        if log.round(after).end > size:
+        before = log.round_if_sound(after)
+        if before is not None and before.end > size:
             after = log.find_offset(size)
-        rounds = [round_ for round_ in log.batch(after + 1, most) if round_.index <= order.upto]
+        rounds = [round_ for round_ in log.batch_if_sound(after + 1, most) if round_.index <= order.upto]
+        if before is None or (not rounds and after < order.upto):
+            return None if order.scrub else FileFailed(f"the journal is damaged near round {after + 1}, which the file needs")
         index = rounds[-1].index if rounds else order.upto
         repair = self._file.repair(log.round(after).end, [rendered(round_) for round_ in rounds], rewrite=not order.scrub)
         if repair.short is not None:  # cut while it was compared: find its new end

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import accumulate
 from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.core.state import CoreState, Leader
+from node_runtime.core.steps import PARTS
 from node_runtime.core.waits import LIMITS, Waits
 from node_runtime.protocol.messages import NodeId
 
@@ -33,18 +35,18 @@ class Facts(NamedTuple):
 def metrics_of(core: CoreState, facts: Facts) -> str:
     """Everything that a node tells."""
     role, counters = core.role, core.counters
-    lag = max(0, core.upto.written - min(core.log.decided, core.in_file))
+    lag = max(0, max(core.upto.written, core.progress.leader_decided) - min(core.log.decided, core.in_file))
     behind = {peer: core.log.last.index - each.match for peer, each in role.peers.items()} if isinstance(role, Leader) else {}
     free = {disk: platform.free_space(path) for disk, path in facts.disks.items()}
     clients = {reason: count for (port, reason), count in facts.refused.items() if port == "client"}
     peers = sum([count for (port, _), count in facts.refused.items() if port != "client"])
     families = (
         _family("node", "info", "The cluster, and the node's number.", [_labels(cluster=facts.cluster, node=core.me) + " 1"]),
-        _one("healthy", "Whether the node can have messages decided; /health says why not.", facts.is_healthy),
+        _one("healthy", "Whether a message sent to the node would be written; /health says why not.", facts.is_healthy),
         _one("has_leader", "Whether the node knows a leader.", role.leader is not None),
         _one("is_leader", "Whether the node leads.", isinstance(role, Leader)),
         _one("term", "The term, which grows with each election.", core.term),
-        _one("lag_rounds", "Rounds that the cluster has written and this node does not have yet.", lag),
+        _one("lag_rounds", "Rounds that the cluster has decided and this node's file does not have yet.", lag),
         _one("rounds", "Rounds that the node has seen decided.", facts.rounds, "counter"),
         _one("messages", "Messages that clients have sent to the node, repeated ones too.", counters["messages"], "counter"),
         _one("waiting", "Messages of the node's clients that are not in the file yet.", core.intake.count),
@@ -52,6 +54,7 @@ def metrics_of(core: CoreState, facts: Facts) -> str:
         _each("free_bytes", "Room on the disks of the journal and of the file.", "disk", free),
         _one("file_errors", "Calls on the file that failed.", counters["file_errors"], "counter"),
         _one("repairs", "Repairs of the file.", counters["repairs"], "counter"),
+        *_damage_families(core),
         _one("clients", "Connections of clients.", facts.clients),
         _each("refused_clients", "What was refused at the port for clients.", "reason", clients, "counter"),
         _one("refused_peers", "What was refused at the port for nodes.", peers, "counter"),
@@ -60,6 +63,24 @@ def metrics_of(core: CoreState, facts: Facts) -> str:
         _one("uptime_seconds", "Time since the start of the node.", facts.uptime / _SECOND),
     )
     return "".join([*families, "# EOF\n"])
+
+
+def _damage_families(core: CoreState) -> list[str]:
+    """Return the metrics about damage. Every part has a sample from the start, so that `increase` sees the first one."""
+    found = {part: core.counters[f"damage_{part}"] for part in PARTS}
+    repaired = {part: core.counters[f"repaired_{part}"] for part in PARTS}
+    unrepaired = Counter(damage.part for damage in core.damage.values())
+    return [
+        _each("damage_found", "Damaged places that the node has found on its disk.", "part", found, "counter"),
+        _each("damage_repaired", "Damaged places that the node has repaired.", "part", repaired, "counter"),
+        _each("damaged", "Damaged places that are not repaired yet.", "part", {part: unrepaired[part] for part in PARTS}),
+        _one(
+            "rollbacks",
+            "Members that the leader found rolled back.",
+            core.counters["rollbacks"],
+            "counter",
+        ),
+    ]
 
 
 def _one(name: str, about: str, value: float, kind: str = "gauge") -> str:

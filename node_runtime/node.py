@@ -16,9 +16,11 @@ from typing import Any
 
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
+from node_runtime.core.health import UNAVAILABLE, explain_timeout
 from node_runtime.core.members import expelled, objection
 from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.steps import (
+    FILE,
     AddMember,
     Asked,
     FileFailed,
@@ -206,7 +208,10 @@ class Node:
     def read_log(self, start: int, size: int) -> bytes:
         """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
         end = start + size
-        is_damaged = any(part.start < end and start < part.end for part in self._duties.chores.fetcher.suspects)
+        damaged = [damage for damage in self._core.state.damage.values() if damage.part == FILE]
+        suspects = self._duties.chores.fetcher.suspects
+        is_damaged = any(part.start < end and start < part.end for part in suspects)
+        is_damaged |= any(damage.start < end and start < damage.end for damage in damaged)
         if is_damaged or end > self.log_end():
             return b""
         try:
@@ -265,13 +270,18 @@ class Node:
         return self._config.cluster
 
     def health(self) -> tuple[bool, str]:
-        """Whether this node can have messages decided (rule 55), and why not."""
+        """Whether a message sent to this node would be written (rule 55), and why not."""
         if self._no_room:
             return False, self._no_room
         healthy, why = health_of(self._core.state)
         if not healthy:
             why = "; ".join([why, *[f"node {peer} {problem}" for peer, problem in self.transport.unspoken.items()]])
         return healthy, why
+
+    def outage(self) -> str:
+        """Why requests time out although a majority may be there; or empty."""
+        problem = explain_timeout(self._core.state)
+        return problem.why if problem.code == UNAVAILABLE else ""
 
     def members(self, request: dict[str, Any]) -> dict[str, Any]:
         """Carry out `{"op":"members"}`, with `add` or `remove`, or `{"op":"lead"}`; a leader begins it and answers at once."""
@@ -401,8 +411,7 @@ class Node:
             self._wait_for_room(out, error)
             intake, now = self._core.state.intake, self._clock.ticks()
             intake.tend(now)
-            for answer in intake.take_answers(now):
-                self._duties.answer(answer)
+            self._duties.answer_all(intake.take_answers(now))
             self.gateway.flush()
         self._closed = False
 

@@ -53,7 +53,7 @@ def open_node(
 
 
 def _replay(config: NodeConfig, storage: Storage, prefix: PrefixCheck, kept_bytes: int) -> tuple[Log, Journal]:
-    log = Log(lambda first, most: journal.read(first, most), kept_bytes)
+    log = Log(lambda first, most: journal.read(first, most), kept_bytes, lambda first, most: journal.read_if_sound(first, most))
 
     def on_checkpoint(checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round | None) -> None:
         log.start_at(checkpoint, sessions, base or ORIGIN)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from node_runtime.core.members import below_level, is_outside
-from node_runtime.core.quorum import majority
-from node_runtime.core.state import Candidate, CoreState, FileState, Leader
+from node_runtime.core.health import diagnose
+from node_runtime.core.members import below_level, silent_members
+from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
 
@@ -20,11 +20,13 @@ def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, An
         "term": core.term,
         "leader": core.role.leader,
         "decided": core.log.decided,
+        "leader_decided": max(core.progress.leader_decided, core.log.decided),
         "last": core.log.last.index,
         "written_round": core.in_file,
         "written": core.log.round(min(core.in_file, core.log.last.index)).end,
         "synced": core.upto.synced,
         "file_error": core.file_error,
+        "damage": [damage._asdict() for damage in sorted(core.damage.values())],
         "queue": core.intake.count,
         "sessions": len(core.log.sessions),
         **_checkpoints(core),
@@ -48,33 +50,9 @@ def role_of(core: CoreState) -> str:
 
 
 def health_of(core: CoreState) -> tuple[bool, str]:
-    """Whether the node can have messages decided now (rule 55), and why not."""
-    role = core.role
-    if core.recovering:
-        return False, "recovering a damaged journal from the other nodes"
-    if isinstance(role, Leader):
-        limit = core.now - core.timing.election_max - core.election.slack
-        heard = 1 + sum(progress.counts and progress.heard >= limit for progress in role.peers.values())
-        if heard < majority(len(core.nodes)):
-            return False, f"leader without a majority: in contact with {heard} of {len(core.nodes)} nodes"
-        if core.file_error and core.file.state is not FileState.GOOD:
-            return False, f"cannot write the shared file: {core.file_error}"
-        return (True, "") if core.leads else (False, "new leader, nothing decided in its term yet")
-    if core.seat.is_new and is_outside(core):
-        unlisted = "" if core.me in core.first else f", because PEERS does not list node {core.me}"
-        return False, f"not a member: waiting to be added to the cluster{unlisted}"
-    if core.seat.is_stranger:
-        return (
-            False,
-            f"the members know another journal of node {core.me}: run `votesync replace {core.me}` if its disk was lost",
-        )
-    if core.me not in [member.seat for member in core.members]:
-        return False, "not a member any more"
-    if isinstance(role, Candidate) or role.leader is None:
-        return False, "no leader known"
-    if core.has_copy and core.file_error and core.file.state is not FileState.GOOD:
-        return False, f"cannot write its copy of the file: {core.file_error}"
-    return True, ""
+    """Whether a message sent to this node would be written (rule 55), and why not."""
+    problem = diagnose(core)
+    return (True, "") if problem is None else (False, problem.why)
 
 
 def has_current_leader(core: CoreState) -> bool:
@@ -115,6 +93,7 @@ def members_of(core: CoreState) -> dict[str, Any]:
         "decided": core.log.listed <= core.log.decided,
         "leader": role.leader,
         "joining": None if joining is None else joining.seat,
+        "silent": silent_members(core, role) if isinstance(role, Leader) else [],
         "members": [
             {"node": seat, "voter": voter, "journal": None if journal == ANY_JOURNAL else journal.hex(), "address": address}
             for seat, journal, voter, address in core.members

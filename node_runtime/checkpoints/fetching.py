@@ -10,10 +10,11 @@ from itertools import takewhile
 
 from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
 from node_runtime.checkpoints.transfer import Transfers
-from node_runtime.core.steps import Fetched
+from node_runtime.core.steps import FILE, Damage, DamageFound, DamageRepaired, Fetched
 from node_runtime.disk.checkpoint_files import FETCHED, CheckpointFile
-from node_runtime.protocol.checkpoint import Stretch
+from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 from node_runtime.protocol.messages import THE_FILE, NodeId
+from node_runtime.protocol.round_codec import rendered
 
 
 class Fetcher:
@@ -43,9 +44,14 @@ class Fetcher:
         if self.missing > self._place.core.log.decided:
             yield from self._catch_up()
         self.missing = 0  # if it still is, the leader says so again
-        yield Pause.IDLE
-        if self.suspects:
-            yield from self._place.rest(SECOND)
+
+    def check_copy(self, checkpoint: Checkpoint) -> Job[bool]:
+        """Compare the copy with the hashes from the base up to a checkpoint, and repair it. Returns whether it matches."""
+        for stretch in checkpoint.stretches(self._place.core.log.base.end):
+            if not (yield from self._restore(stretch, is_repair=True)):
+                self.suspects.add(stretch)
+                return False
+        return True
 
     def scrub(self) -> Job[None]:
         """Compare the copy with the hashes of the base, a block a second."""
@@ -72,25 +78,21 @@ class Fetcher:
         else:
             return
         durable = min(max(core.log.round(core.upto.synced).end, self._filled), place.file.size())
-        for stretch in draft.checkpoint.stretches(durable):
-            self._unsynced.add(stretch)
-            if not (yield from self._restore(stretch, is_repair=False)):
+        checked = min(durable, max(core.log.base.end, self._filled))  # the rounds after it are about to be deleted (rule 105)
+        for stretch in draft.checkpoint.stretches(checked):
+            if stretch.end > durable:
+                self._unsynced.add(stretch)
+            if not (yield from self._restore(stretch, is_repair=stretch.end <= durable)):
                 yield from place.rest(SECOND)
                 return
             self._filled = stretch.end
         place.report(Fetched(draft.checkpoint, place.journal.sessions_of(draft), source))
 
     def _download_checkpoint(self, source: NodeId) -> Job[CheckpointFile | None]:
-        files = self._place.journal.checkpoints
         offer = yield from self._transfers.offer_of(source)
         if offer is None or offer.checkpoint < self.missing or not offer.total:
             return None
-        for offset, size in blocks(0, offer.total, 4 * BLOCK):
-            data = yield from self._transfers.download(source, offer.checkpoint, offset, offset + size)
-            if data is None:
-                return None
-            files.write_draft(FETCHED, offset, bytes(data))
-        return files.examine(f"{files.directory}/{FETCHED}")
+        return (yield from self._transfers.download_checkpoint(source, offer.checkpoint, offer.total, FETCHED))
 
     def _restore(self, stretch: Stretch, *, is_repair: bool) -> Job[bool]:
         """Make a stretch of the copy right and durable; False if no node has it, or an earlier one is missing."""
@@ -98,9 +100,14 @@ class Fetcher:
         if file.size() < stretch.start:
             return False
         data = yield from self._read(stretch)
+        damage = Damage(FILE, stretch.start, stretch.end)
         if data is not None and stretch not in self._unsynced:
+            if damage.key in self._place.core.damage:  # somebody has put the right bytes back
+                self._place.report(DamageRepaired(damage))
             return True
-        data = data or (yield from self._download_stretch(stretch))
+        if is_repair:
+            self._place.report(DamageFound(damage))
+        data = data or (yield from self._render(stretch)) or (yield from self._download_stretch(stretch))
         if data is None:
             return False
         self._unsynced.add(stretch)
@@ -111,6 +118,7 @@ class Fetcher:
         self._unsynced.remove(stretch)
         if is_repair:
             self._place.trace({"event": "repair", "start": stretch.start, "end": stretch.end, "changed": len(data)})
+            self._place.report(DamageRepaired(damage))
         return True
 
     def _read(self, stretch: Stretch) -> Job[bytearray | None]:
@@ -120,6 +128,22 @@ class Fetcher:
         data = bytearray()
         for offset, size in blocks(stretch.start, stretch.end):
             data += self._place.file.read(offset, size)
+            yield Pause.BUSY
+        return data if (yield from _matches(stretch, data)) else None
+
+    def _render(self, stretch: Stretch) -> Job[bytearray | None]:
+        """Return a stretch as this node's journal has it, or None if the journal lacks some of it."""
+        log = self._place.core.log
+        if stretch.start < log.base.end or stretch.last > log.decided:
+            return None
+        data = bytearray()
+        index = log.find_offset(stretch.start)
+        while index < stretch.last:
+            rounds = log.batch_if_sound(index + 1, BLOCK // 16)[: stretch.last - index]
+            if not rounds:
+                return None
+            data += b"".join(map(rendered, rounds))
+            index = rounds[-1].index
             yield Pause.BUSY
         return data if (yield from _matches(stretch, data)) else None
 

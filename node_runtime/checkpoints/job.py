@@ -8,7 +8,7 @@ from enum import Enum
 from typing import Any, TypeVar
 
 from node_runtime.core.state import CoreState
-from node_runtime.core.steps import Input
+from node_runtime.core.steps import Damage, DamageFound, DamageRepaired, Input
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.protocol.messages import NodeId, PeerMessage
@@ -38,6 +38,11 @@ class Workplace:
     report: Callable[[Input], None]
     broadcast: Callable[[list[NodeId], PeerMessage], None]
     trace: Callable[[dict[str, Any]], None]
+
+    def report_repair(self, damage: Damage) -> None:
+        """Report damage that was repaired as soon as it was found."""
+        self.report(DamageFound(damage))
+        self.report(DamageRepaired(damage))
 
     def rest(self, ticks: int) -> Job[None]:
         """Do nothing for a while."""

@@ -17,13 +17,15 @@ from node_runtime.checkpoints.job import SECOND, Job, Pause, Workplace, blocks
 from node_runtime.core.rounds import MAX_BLOCK
 from node_runtime.core.search import Search
 from node_runtime.core.sessions import ENTRY_BYTES, entry_key, mark_of
-from node_runtime.core.steps import LookedUp
+from node_runtime.core.steps import CHECKPOINT, LookedUp
+from node_runtime.errors import FileDiskError
 from node_runtime.protocol.blocks import is_same
 from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 
 _BLOCK_START = re.compile(rb"Container \d+ \nMensagem: client (\S+) time: ")
 _LONGEST_START = 128
 _READ = 256 * 1024
+_REPAIR_WAIT = 2 * SECOND  # how long a client waits for the repair of a damaged stretch
 
 
 @dataclass
@@ -34,6 +36,7 @@ class _Cursor:
     number: int
     seq: int
     unmatched: set[int]
+    damaged_since: int | None = None
 
     @property
     def stretch(self) -> Stretch:
@@ -57,6 +60,9 @@ class Lookups:
         files = self._place.journal.checkpoints
         base = files.base
         assert base is not None
+        if (CHECKPOINT, base.round.index) in self._place.core.damage:
+            self._place.report(LookedUp(search, frozenset(), is_unreadable=True))
+            return
         entries, checkpoint = base.sessions[::ENTRY_BYTES], base.checkpoint
         at = bisect_left(entries, entry_key(search.session), key=lambda offset: files.read(base, offset, ENTRY_BYTES))
         seq, index = mark_of(files.read(base, entries[at], ENTRY_BYTES))
@@ -69,14 +75,34 @@ class Lookups:
             yield Pause.IDLE
         stretch = max(cursor.stretch for cursor in self._cursors.values())
         searches = [search for search, cursor in self._cursors.items() if cursor.stretch == stretch]
+        try:
+            yield from self._look_into(stretch, searches)
+        except FileDiskError:
+            self._give_up(list(self._cursors))
+            raise
+
+    def _look_into(self, stretch: Stretch, searches: list[Search]) -> Job[None]:
         offsets = yield from self._find_blocks(stretch, [search.session for search in searches])
         if offsets is None:
             self._suspect(stretch.start, stretch.end)
+            self._give_up([search for search in searches if self._has_waited_enough(self._cursors[search])])
             yield from self._place.rest(SECOND)
             return
         for search in searches:
             self._compare(search, offsets[search.session.encode()])
             yield Pause.BUSY
+
+    def _has_waited_enough(self, cursor: _Cursor) -> bool:
+        now = self._place.core.now
+        if cursor.damaged_since is None:
+            cursor.damaged_since = now
+        return now - cursor.damaged_since >= _REPAIR_WAIT
+
+    def _give_up(self, searches: list[Search]) -> None:
+        """End searches that need a part of the file which cannot be read, so that their clients get an answer (rule 106)."""
+        for search in searches:
+            del self._cursors[search]
+            self._place.report(LookedUp(search, frozenset(), is_unreadable=True))
 
     def _find_blocks(self, stretch: Stretch, sessions: Iterable[str]) -> Job[dict[bytes, array[int]] | None]:
         """Where the blocks of these sessions start; None if the stretch is damaged."""

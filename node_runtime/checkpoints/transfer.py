@@ -1,4 +1,4 @@
-"""Pieces of checkpoints and of the file between nodes: whoever needs them asks, and asks again if no reply comes.
+"""Pieces of checkpoints, of the file and of the log between nodes: whoever needs them asks, and asks again without a reply.
 
 Any member serves them, on the connection for bulk data. Nothing here trusts a piece: its receiver checks the hashes.
 """
@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from itertools import islice
 
-from node_runtime.checkpoints.job import SECOND, Job, Pause, Workplace, blocks
-from node_runtime.errors import FileDiskError
-from node_runtime.protocol.messages import THE_FILE, Fetch, NodeId, Piece
+from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
+from node_runtime.disk.checkpoint_files import CheckpointFile
+from node_runtime.errors import FileDiskError, PeerProtocolError
+from node_runtime.protocol.messages import THE_FILE, THE_ROUNDS, Fetch, NodeId, Piece, Round
+from node_runtime.protocol.round_codec import pack_rounds, unpack_rounds
 
 PIECE = 64 * 1024
 WINDOW = 32  # pieces on their way: half of what a link may queue
@@ -41,6 +43,8 @@ class Transfers:
     def _serve(self, sender: NodeId, request: Fetch) -> Piece:
         core, files = self._place.core, self._place.journal.checkpoints
         size, nothing = min(request.size, PIECE), Piece(core.term, request.checkpoint, request.offset, 0, b"")
+        if request.checkpoint == THE_ROUNDS:
+            return self._serve_rounds(request.offset, size)
         if size and request.checkpoint == THE_FILE:
             try:
                 return Piece(core.term, THE_FILE, request.offset, 0, self._place.file.read(request.offset, size))
@@ -50,7 +54,14 @@ class Transfers:
         if file is None:
             return nothing
         self._serving[sender] = file.round.index, core.now
-        return Piece(core.term, file.round.index, request.offset, file.size, files.read(file, request.offset, size))
+        return Piece(core.term, file.round.index, request.offset, file.size, files.read_if_possible(file, request.offset, size))
+
+    def _serve_rounds(self, first: int, size: int) -> Piece:
+        core = self._place.core
+        rounds = []
+        if core.log.base.index < first <= core.log.decided:
+            rounds = [round_ for round_ in core.log.batch_if_sound(first, size) if round_.index <= core.log.decided]
+        return Piece(core.term, THE_ROUNDS, first, len(rounds), b"".join(pack_rounds(rounds)))
 
     def sources(self) -> list[NodeId]:
         """Whom to ask, in this order: the leader last, for it has the most to do."""
@@ -62,7 +73,28 @@ class Transfers:
         """Round and size of a node's newest checkpoint; None if it does not answer."""
         self._ask(source, THE_FILE, 0, 0)
         replies = yield from self._await(source, PATIENCE[1])
-        return replies[-1] if replies else None
+        return next((piece for piece in reversed(replies) if piece.checkpoint != THE_ROUNDS), None)
+
+    def download_rounds(self, source: NodeId, first: int) -> Job[tuple[Round, ...]]:
+        """Return some of a node's decided rounds from `first` on; none if it does not have them or does not answer."""
+        self._ask(source, THE_ROUNDS, first, PIECE)
+        for piece in (yield from self._await(source, PATIENCE[1])):
+            if piece.checkpoint == THE_ROUNDS and piece.offset == first:
+                try:
+                    return unpack_rounds(piece.data, piece.total)
+                except PeerProtocolError:
+                    break  # the caller turns to the next node
+        return ()
+
+    def download_checkpoint(self, source: NodeId, index: int, total: int, draft: str) -> Job[CheckpointFile | None]:
+        """Copy a node's checkpoint of `total` bytes into a draft; None if it does not arrive complete and sound."""
+        files = self._place.journal.checkpoints
+        for offset, size in blocks(0, total, 4 * BLOCK):
+            data = yield from self.download(source, index, offset, offset + size)
+            if data is None:
+                return None
+            files.write_draft(draft, offset, bytes(data))
+        return files.examine(f"{files.directory}/{draft}")
 
     def download(self, source: NodeId, checkpoint: int, start: int, end: int) -> Job[bytearray | None]:
         """Bytes [start, end) of a node's checkpoint or of its file; None if it does not have them or does not answer."""

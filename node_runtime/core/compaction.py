@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from node_runtime.core import members
 from node_runtime.core.state import CoreState, FileState, Follower, Leader, Watermarks
-from node_runtime.core.steps import CatchUp, Checkpointed, Fetched, GoOn, Received
+from node_runtime.core.steps import CatchUp, CheckCopy, Checkpointed, CopyChecked, Fetched, GoOn, Received
 from node_runtime.core.turns import same_round
-from node_runtime.protocol.messages import Compacted, Fetch, NodeId, Piece, Round
+from node_runtime.protocol.messages import THE_ROUNDS, Compacted, Fetch, NodeId, Piece, Round
 
 LOOK_EVERY = 250_000  # ticks
 LOOK_EVERY_BYTES = 128 * 1024  # so rounds are still in memory when they are added to the next checkpoint
@@ -22,12 +22,17 @@ def look_after(core: CoreState) -> None:
     plan, log = core.compaction, core.log
     plan.due, plan.due_offset = core.now + LOOK_EVERY, log.last.end + LOOK_EVERY_BYTES
     core.out.chores.append(GoOn())
+    checked = plan.checked
+    plan.checked = 0  # a check that cannot be used at once is repeated later
     if not plan.is_wanted or not log.level:
         return
     if plan.next_base is None and len(plan.checkpoints) == 2 and plan.checkpoints[0].index > log.base.index:
         plan.next_base = plan.checkpoints[0]  # it stays the aim: newer ones may come faster than the file is fsynced
     base = plan.next_base
     if base is not None and _is_in_copy(core, base) and not _is_needed(core, base):
+        if checked != base.index:
+            core.out.chores.append(CheckCopy(base.index))
+            return
         log.base, plan.next_base = base, None
         core.out.compact.append(base.index)
         core.trace("compacted", last=base.index, position=base.end)
@@ -56,6 +61,12 @@ def on_checkpointed(core: CoreState, item: Checkpointed) -> None:
     core.compaction.checkpoints = item.last_two
 
 
+def on_copy_checked(core: CoreState, item: CopyChecked) -> None:
+    """Let the rounds be deleted at the end of this step, now that their replacement has matched its hashes (rule 105)."""
+    core.compaction.checked = item.round
+    core.compaction.due = core.now
+
+
 def on_compacted(core: CoreState, _: NodeId, notice: Compacted) -> None:
     """The leader's log begins at a round: a node that does not have that one needs a checkpoint."""
     if core.has_copy and _lacks(core, notice.round, notice.digest):
@@ -67,7 +78,7 @@ def on_transfer(core: CoreState, sender: NodeId, message: Fetch | Piece) -> None
 
     The sender's term has been adopted by now, so every leader that this node follows has the rounds of its checkpoint.
     """
-    if isinstance(message, Piece) and not isinstance(core.role, Leader):
+    if isinstance(message, Piece) and message.checkpoint != THE_ROUNDS and not isinstance(core.role, Leader):
         core.upto.written = max(core.upto.written, message.checkpoint)  # so what is fetched is not taken for a stranger's
     core.out.chores.append(Received(sender, message))
 

@@ -13,7 +13,7 @@ from itertools import accumulate, islice
 from operator import attrgetter
 from typing import Any
 
-from node_runtime.core import compaction, election, members, reads, replication, turns, upkeep
+from node_runtime.core import compaction, damage, election, health, members, reads, replication, turns, upkeep
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
@@ -35,6 +35,9 @@ from node_runtime.core.steps import (
     Checkpointed,
     Compared,
     Copied,
+    CopyChecked,
+    DamageFound,
+    DamageRepaired,
     Fetched,
     FileFailed,
     FileShort,
@@ -158,7 +161,7 @@ class Core:
         if core.intake.searches.for_the_file:
             out.chores.extend(core.intake.searches.hand_over())
         if core.now >= core.compaction.due or core.log.last.end >= core.compaction.due_offset:
-            compaction.look_after(core)
+            _run_periodic_checks(core)
         return out
 
     def deadline(self) -> int:
@@ -184,6 +187,14 @@ class Core:
         if core.intake.count or core.reads:
             due_at = min(due_at, core.now + core.timing.retry)
         return due_at
+
+
+def _run_periodic_checks(core: CoreState) -> None:
+    """Do what is due a few times a second."""
+    compaction.look_after(core)
+    health.watch_progress(core)
+    if core.damage and isinstance(core.role, Leader):
+        damage.hand_over_if_blocked(core, core.role)
 
 
 def _lead(core: CoreState, role: Leader) -> None:
@@ -251,7 +262,7 @@ def _asked(core: CoreState, item: Asked) -> None:
 
 
 def _looked_up(core: CoreState, item: LookedUp) -> None:
-    core.intake.searches.end(item.search, item.conflicts)
+    core.intake.searches.end(item.search, item.conflicts, is_unreadable=item.is_unreadable)
 
 
 def _file_failed(core: CoreState, item: FileFailed) -> None:
@@ -353,4 +364,7 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     Checkpointed: compaction.on_checkpointed,
     Fetched: compaction.on_fetched,
     LookedUp: _looked_up,
+    CopyChecked: compaction.on_copy_checked,
+    DamageFound: damage.on_found,
+    DamageRepaired: damage.on_repaired,
 }

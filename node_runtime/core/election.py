@@ -57,6 +57,8 @@ def on_timeout(core: CoreState) -> None:
         role.leader = None
     if core.recovering or not members.may_stand(core):
         return
+    if _lacks_decided(core, core.log.last.index):
+        return
     stand(core, pre=True)
 
 
@@ -166,7 +168,17 @@ def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
     last = core.log.last
     if not members.may_vote(core):
         return False
+    if _lacks_decided(core, request.last_index):
+        return False
     return (request.last_term, request.last_index) >= (last.term, last.index)
+
+
+def _lacks_decided(core: CoreState, last: int) -> bool:
+    """Whether a log that ends at round `last` lacks rounds that a leader has announced as decided (rule 101).
+
+    Such a log cannot win an election, unless a voter has lost rounds that it had confirmed, and this node may be that voter.
+    """
+    return last < core.progress.leader_decided
 
 
 def _answer(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:

@@ -140,6 +140,20 @@ class Intake:
         self._has_searched = False
         self._behind: list[Answer] = []  # those that would overtake the answer to an older message
 
+    @property
+    def stalled_since(self) -> int | None:
+        """When the queue that has waited longest last made progress; None if nothing waits."""
+        return min(map(self._progress_of, filter(None, self.queues.values())), default=None)
+
+    def _progress_of(self, queue: SessionQueue) -> int:
+        """Return when a queue last made progress, in the sense of `tend`."""
+        last = self._sessions.last(queue.session)
+        if queue.first <= last:
+            return max(queue.since, self._settled)
+        if queue.first == last + 1:
+            return max(queue.since, self._answered)
+        return queue.since
+
     def has_room(self, *, more: bool = False) -> bool:
         """Whether the node takes messages. The last quarter is for clients that do not have `more` of them here already."""
         used = self.count + self.held + self._others
@@ -171,8 +185,12 @@ class Intake:
     def _search(self, now: int) -> None:
         """Look for old messages that clients repeat, for a limited time, and answer what is found."""
         for search in self.searches.go_on(now):
-            rows = [search.rows[message.seq] for message in search.messages]
-            codes = ["conflict" if message.seq in search.conflicts else "" for message in search.messages]
+            if search.is_unreadable:
+                rows = _nowhere(search.messages)
+                codes = ["damaged"] * len(rows)
+            else:
+                rows = [search.rows[message.seq] for message in search.messages]
+                codes = ["conflict" if message.seq in search.conflicts else "" for message in search.messages]
             self._answer([Pending(message, search.client) for message in search.messages], rows, codes, again=True)
 
     def _in_order(self, answers: list[Answer]) -> list[Answer]:
@@ -413,8 +431,7 @@ class Intake:
         self.queues = {session: queue for session, queue in self.queues.items() if queue}
         for queue in self.queues.values():
             last = self._sessions.last(queue.session)
-            others = self._settled if queue.first <= last else self._answered if queue.first == last + 1 else 0
-            if now - max(queue.since, others) >= self._timeout:
+            if now - self._progress_of(queue) >= self._timeout:
                 self._give_up(queue)
             elif is_forwarded and queue.first > last and now >= queue.again:
                 self.outbox += map(_message_of, queue)

@@ -25,10 +25,15 @@ ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, SessionSpans(), _NONE, _
 
 
 class Log:
-    """The rounds from `base` to `last`; the newest `kept_bytes` are in memory, the rest behind `read(first, max_bytes)`."""
+    """The rounds from `base` to `last`; the newest `kept_bytes` are in memory, the rest behind `read(first, max_bytes)`.
 
-    def __init__(self, read: Read, kept_bytes: int = KEPT_BYTES) -> None:
+    `read` ends the process at damage. `read_if_sound` returns nothing there and has the damage repaired, so it is used wherever
+    the caller can wait or give up.
+    """
+
+    def __init__(self, read: Read, kept_bytes: int = KEPT_BYTES, read_if_sound: Read | None = None) -> None:
         self._read = read
+        self._read_if_sound = read_if_sound or read
         self._kept_bytes = kept_bytes
         self._rounds: list[Round] = []
         self._bytes = 0
@@ -144,6 +149,21 @@ class Log:
         assert [round_.index for round_ in stored[:1]] == [index], f"round {index} is not in the journal"
         return stored[0]
 
+    def round_if_sound(self, index: int) -> Round | None:
+        """Return a round that the log must have, or None if it is damaged in the journal."""
+        if self._first <= index <= self.last.index:
+            return self._rounds[index - self._first]
+        if index in (0, self.base.index):
+            return self.round(index)
+        stored = self._read_if_sound(index, 1)
+        return stored[0] if stored else None
+
+    def batch_if_sound(self, first: int, max_bytes: int) -> tuple[Round, ...]:
+        """Return what `batch` does, but only up to the first round that is damaged in the journal."""
+        if first >= self._first:
+            return self.batch(first, max_bytes)
+        return tuple([round_ for round_ in self._read_if_sound(first, max_bytes) if round_.index <= self.last.index])
+
     def is_in_memory(self, index: int) -> bool:
         """Whether a round can be looked up without reading the journal."""
         return index >= self._first
@@ -162,13 +182,17 @@ class Log:
         return tuple(self._rounds[start:])
 
     def find_offset(self, offset: int) -> int:
-        """The index of the last round that ends at or before `offset`, or else of the base; by bisection."""
+        """The index of the last round that ends at or before `offset`, or else of the base; by bisection.
+
+        Where the journal is damaged, the result may be an earlier round.
+        """
         low, high = self.base.index, self.last.index
         if self._rounds and self._rounds[0].end <= offset:
             low = max(low, self._first)
         while low < high:
             middle = (low + high + 1) // 2
-            if self.round(middle).end <= offset:
+            round_ = self.round_if_sound(middle)
+            if round_ is not None and round_.end <= offset:
                 low = middle
             else:
                 high = middle - 1

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.state import Change, CoreState, Leader, Successor
-from node_runtime.core.steps import AddMember, HandOver, RemoveMember
+from node_runtime.core.steps import CHECKPOINT, AddMember, HandOver, RemoveMember
 from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, Invite, Joins, Member, No, NodeId, TakeOver
 
 Members = tuple[Member, ...]
@@ -64,6 +64,8 @@ def introduce(core: CoreState) -> None:
 def on_invite(core: CoreState, sender: NodeId, invite: Invite) -> None:
     """Learn where the members are; a new node that is listed may take part from here on, also one whose log lost the list."""
     meet(core, _news(core, sender, invite.members))
+    if sender == core.role.leader and invite.term == core.term:
+        _note_unheard(core)
     listed = next((member for member in invite.members if member.seat == core.me), None)
     if listed is None:
         return
@@ -76,6 +78,14 @@ def on_invite(core: CoreState, sender: NodeId, invite: Invite) -> None:
             return  # it was removed: with this journal it never comes back
         core.out.early.append((sender, Joins(invite.term, core.seat.journal)))
     core.seat.is_invited = True
+
+
+def _note_unheard(core: CoreState) -> None:
+    """A leader invites only members that it has not heard for a while, so this node's messages do not reach it (rule 99)."""
+    progress = core.progress
+    if core.now - progress.unheard_at > core.timing.election_min:
+        progress.unheard_since = core.now
+    progress.unheard_at = core.now
 
 
 def _news(core: CoreState, sender: NodeId, members: Members) -> Members:
@@ -145,8 +155,15 @@ def objection(core: CoreState, item: AddMember | RemoveMember | HandOver) -> str
     if isinstance(item, HandOver):
         is_ready = member.voter and core.now - leader.peers[seat].heard <= core.timing.election_min + core.election.slack
         return "" if is_ready else f"node {seat} cannot lead now"
+    if seat not in silent_members(core, leader) and _has_lost_data(core):
+        return f"the leader is repairing damaged data, and node {seat} may have the only sound copy"
     rest = [node for node in core.nodes if node != seat]
     return "" if is_heard(core, leader, rest) else f"without node {seat}, no majority is there"
+
+
+def _has_lost_data(core: CoreState) -> bool:
+    """Whether this node depends on other members for rounds or for parts of the file (rule 103)."""
+    return any(damage.part != CHECKPOINT for damage in core.damage.values())
 
 
 def on_add(core: CoreState, item: AddMember) -> None:
@@ -196,6 +213,12 @@ def is_heard(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> bool:
     limit = core.now - core.timing.election_max - core.election.slack
     heard = [seat for seat in voters if seat == core.me or (seat in leader.peers and leader.peers[seat].heard >= limit)]
     return len(heard) >= majority(len(voters))
+
+
+def silent_members(core: CoreState, leader: Leader) -> list[NodeId]:
+    """Return the members that the leader has not heard within an election timeout."""
+    limit = core.now - core.timing.election_max - core.election.slack
+    return [node for node in core.peers if leader.peers[node].heard < limit]
 
 
 def next_list(core: CoreState, leader: Leader) -> Members | None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
 
-from node_runtime.core import members
+from node_runtime.core import damage, members
 from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.rounds import build_round, check_round, split, summary
 from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, PeerProgress
@@ -177,10 +177,28 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
             _refer_to_checkpoint(core, leader, peer)
         has_all = progress.next > last and not progress.probing
         if (is_due or not has_all) and progress.up and peer not in core.links.busy:
+            if progress.next <= core.log.decided and _is_blocked(core, progress, check=is_due):
+                continue
+            progress.blocked_since = None
             rounds = _next_rounds(core, progress, check=is_due)
             if rounds is not None:
                 _send_ballot(core, leader, peer, rounds, made)
                 leader.has_more |= _can_send(core, progress)
+
+
+def _is_blocked(core: CoreState, progress: PeerProgress, *, check: bool) -> bool:
+    """Whether a peer has to wait until this journal is repaired (rule 102). A blocked peer is looked at with each heartbeat."""
+    if core.log.is_in_memory(progress.next - 1):
+        return False
+    if progress.blocked_since is not None and not check:
+        return True
+    is_due = check or _can_send(core, progress) or (progress.probing and not progress.asked)
+    indexes = (progress.next - 1, min(progress.next, core.log.last.index))
+    if not is_due or all(core.log.round_if_sound(index) is not None for index in indexes):
+        return False
+    if progress.blocked_since is None:
+        progress.blocked_since = core.now
+    return True
 
 
 def _refer_to_checkpoint(core: CoreState, leader: Leader, peer: NodeId) -> None:
@@ -216,9 +234,9 @@ def _next_rounds(core: CoreState, progress: PeerProgress, *, check: bool) -> Seq
     that something was lost, not that it is late; nothing is sent again before that is known (rules 62 and 69).
     """
     if _can_send(core, progress):
-        return core.log.batch(progress.next, MAX_BALLOT_BYTES)
+        return core.log.batch_if_sound(progress.next, MAX_BALLOT_BYTES)
     if progress.probing and not progress.asked:
-        rounds = core.log.batch(progress.next, MAX_PROBE_BYTES)
+        rounds = core.log.batch_if_sound(progress.next, MAX_PROBE_BYTES)
         return rounds if sum([len(round_.encoded) for round_ in rounds]) <= MAX_PROBE_BYTES else ()
     return () if check and (progress.probing or progress.in_flight) else None
 
@@ -261,6 +279,10 @@ def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
     if vote.reason is not No.YES:
         if vote.request < progress.valid_from:
             return
+        if _has_lost_rounds(progress, vote):
+            core.counters["rollbacks"] += 1
+            core.trace("rolled_back", peer=sender, confirmed=progress.match)
+            progress.match = 0
         progress.start_over(max(progress.match + 1, min(progress.next - 1, vote.index + 1)), leader.request + 1)
         core.counters["votes_no"] += 1
         return
@@ -270,6 +292,16 @@ def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
         _note_times(core, leader, sender, before + 1, progress.match)
         if progress.match > core.log.decided:
             advance_decided(core, leader)
+
+
+def _has_lost_rounds(progress: PeerProgress, vote: Vote) -> bool:
+    """Whether a rejection proves that a peer lacks rounds that it has confirmed, as after a restore from a snapshot (rule 100).
+
+    A rejection may be older than a confirmation that overtook it. But while the peer is probed at its match index, no ballot
+    since `valid_from` has asked about a later round.
+    """
+    is_probed_at_match = progress.probing and 0 < progress.match == progress.next - 1
+    return is_probed_at_match and vote.reason in (No.GAP, No.CONFLICT) and vote.index < progress.match
 
 
 def on_persisted(core: CoreState, persisted: Persisted) -> None:
@@ -349,8 +381,12 @@ def _note_times(core: CoreState, leader: Leader, node: NodeId, first: int, last:
 def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     """Check a ballot of the current leader, append its rounds, and return the vote to send once they are durable."""
     log = core.log
+    if ballot.decided > core.progress.leader_decided:
+        core.progress.leader_decided = ballot.decided
     if ballot.prev_index < log.base.index and (ballot.prev_index or ballot.rounds):
         ballot = _from_base(ballot, log.base)
+    if ballot.prev_index < log.decided and not _can_compare(core, ballot):
+        return Vote(core.term, ballot.request, 0, No.YES, core.seat.journal)  # it confirms nothing, but this node is heard
     if ballot.prev_index > log.last.index:
         return Vote(core.term, ballot.request, log.last.index, No.GAP, core.seat.journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
@@ -380,6 +416,14 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     if reason is not No.YES:
         core.trace("vote", first=confirmed + 1, round=confirmed + 1, digest="", ok=False, reason=reason.name.lower())
     return Vote(core.term, ballot.request, confirmed, reason, core.seat.journal)
+
+
+def _can_compare(core: CoreState, ballot: Ballot) -> bool:
+    """Whether the journal can still read the old rounds that a ballot repeats."""
+    if core.log.is_in_memory(ballot.prev_index):
+        return True
+    last = min(ballot.prev_index + len(ballot.rounds), core.log.last.index)
+    return all(core.log.round_if_sound(index) is not None for index in range(ballot.prev_index, last + 1))
 
 
 def _from_base(ballot: Ballot, base: Round) -> Ballot:
@@ -431,4 +475,5 @@ def _restore(core: CoreState, index: int) -> None:
     if index and core.log.round(index).term == core.term:
         core.recovering = False
         core.save()
+        damage.on_journal_restored(core)
         core.trace("restored", last=core.log.last.index)

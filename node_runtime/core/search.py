@@ -63,6 +63,7 @@ class Search:
         self.conflicts: set[int] = set()  # the numbers under which another message stands
         self.wanted = messages[-1].seq  # the highest number that is missing
         self.index = index  # the last round that may hold it
+        self.is_unreadable = False  # it has ended at damaged data
 
     @property
     def is_done(self) -> bool:
@@ -147,13 +148,14 @@ class Searches:
         searches, self.for_the_file = self.for_the_file, []
         return searches
 
-    def end(self, search: Search, conflicts: frozenset[int]) -> None:
+    def end(self, search: Search, conflicts: frozenset[int], *, is_unreadable: bool = False) -> None:
         """The rest of a search was compared with the file, which does not tell the rounds."""
         for seq in range(search.first, search.wanted + 1):
             if seq not in search.rows:
                 search.rows[seq] = seq, None, None
                 search.conflicts |= conflicts & {seq}
         search.wanted = search.first - 1
+        search.is_unreadable = is_unreadable
         self._in_file.remove(search)
         self._near.append(search)
         self.due = min(self.due, self._paused_until)
@@ -168,7 +170,9 @@ class Searches:
         opened = self._opened.get(search.index)
         self._spent += _LOOK
         if opened is None:
-            round_ = self._log.round(search.index)
+            round_ = self._log.round_if_sound(search.index)
+            if round_ is None:
+                return False
             self._spent += len(round_.encoded) // 8 + (0 if self._log.is_in_memory(search.index) else _LEAST_READ)
             opened = self._opened[search.index] = _Opened(round_)
             if len(self._opened) > _OPENED:
@@ -211,7 +215,10 @@ class Searches:
         """Read the next rounds of a segment."""
         end = min((reading.segment + 1) * SEGMENT, self._log.decided)
         reading.next = max(reading.next, self._log.base.index + 1)
-        rounds = [round_ for round_ in self._log.batch(reading.next, _READ) if round_.index <= end]
+        rounds = [round_ for round_ in self._log.batch_if_sound(reading.next, _READ) if round_.index <= end]
+        if not rounds and reading.next <= end:
+            self._give_up(reading)
+            return
         wanted = defaultdict[str, list[Search]](list)
         for search in self._far:
             wanted[search.session].append(search)
@@ -227,6 +234,15 @@ class Searches:
         reading.next += len(rounds)
         if reading.next > end:
             self._finish(reading)
+
+    def _give_up(self, reading: _Reading) -> None:
+        """End the searches that depend on a segment with a damaged round, so that their clients get an answer (rule 106)."""
+        self._reading = None
+        self._spent += _LEAST_READ
+        for search in reading.searches:
+            if not search.is_done and (search.index - 1) // SEGMENT == reading.segment:
+                search.wanted = search.first - 1
+                search.is_unreadable = True
 
     def _finish(self, reading: _Reading) -> None:
         self._reading = None

@@ -17,7 +17,7 @@ from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.quorum import VoteCount, reached_by_majority
 from node_runtime.core.rounds import Gathering, turns_of
-from node_runtime.core.steps import Output
+from node_runtime.core.steps import Damage, Output
 from node_runtime.core.waits import Waits
 from node_runtime.protocol.checkpoint import Stretch
 from node_runtime.protocol.config import NodeConfig
@@ -68,7 +68,7 @@ class Candidate:
 
 @dataclass(slots=True)
 class PeerProgress:
-    """What the leader knows of one peer. `match` only grows within a term (rule 14).
+    """What the leader knows of one peer. `match` only grows within a term (rule 14), unless the peer loses rounds.
 
     While `probing`, it is not known where the peer's log agrees with the leader's: the peer is asked about the round before
     `next`, and is sent no data before it has confirmed that.
@@ -87,6 +87,7 @@ class PeerProgress:
     counts: bool = True  # whether it votes; a learner does not
     journal: bytes = ANY_JOURNAL  # only votes of this one are heard (rule 76)
     level_since: int | None = None  # since when a learner has kept up
+    blocked_since: int | None = None  # since when it waits for rounds that are damaged in the leader's journal
 
     def start_over(self, following: int, request: int) -> None:
         """Forget what is in flight; probe the round before `following` with `request` or a later one."""
@@ -334,6 +335,17 @@ class Watermarks:
 
 
 @dataclass(slots=True)
+class Progress:
+    """What this node knows of the cluster's progress (see `health`)."""
+
+    leader_decided: int = 0  # the highest round that any leader has announced as decided
+    awaited: int = 0  # the round that has to reach the file next
+    awaited_since: int = 0
+    unheard_at: int = -(1 << 62)  # when the leader last said that it does not hear this node
+    unheard_since: int = 0  # since when it has kept saying so
+
+
+@dataclass(slots=True)
 class ElectionTimer:
     """When this node stands for election, beside the deadline of its role."""
 
@@ -373,6 +385,7 @@ class Compaction:
     checkpoints: tuple[Round, ...] = ()  # the rounds of the newest two
     damaged: tuple[Stretch, ...] = ()  # what was wrong in its copy before the base when the node started
     next_base: Round | None = None
+    checked: int = 0  # the round of a `CopyChecked` in this step
     due: int = 0  # when to look after them: at this tick,
     due_offset: int = 0  # or when the log has reached this byte of the file
 
@@ -413,6 +426,11 @@ class CoreState:
     file: FileCare
     file_error: str = ""  # of the file's disk, until it works again
     seen_written: bool = False  # whether a round was reported as written since this node started
+
+    # Health
+    progress: Progress = field(default_factory=Progress)
+    damage: dict[tuple[str, int], Damage] = field(default_factory=dict)  # not repaired yet
+    handed_over_for: set[int] = field(default_factory=set)  # rounds that it could not send as the leader
 
     # Clients
     intake: Intake

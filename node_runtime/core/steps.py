@@ -170,10 +170,54 @@ class Fetched:
 
 @value
 class LookedUp:
-    """The file has the messages that a search was missing, but other texts under the numbers in `conflicts`."""
+    """The file has the messages that a search was missing, but other texts under the numbers in `conflicts`.
+
+    With `is_unreadable`, the part of the file that has them is damaged, and nothing is known.
+    """
 
     search: Search
     conflicts: frozenset[int]
+    is_unreadable: bool = False
+
+
+@value
+class CopyChecked:
+    """The result of a `CheckCopy`: just now, the checkpoint of this round and the copy up to it matched their hashes."""
+
+    round: int
+
+
+JOURNAL, CHECKPOINT, FILE = PARTS = "journal", "checkpoint", "file"
+
+
+class Damage(NamedTuple):
+    """What is damaged: rounds `start` to `end` of the journal, the checkpoint of that round, or bytes of the file.
+
+    Round 0 of the journal stands for its metadata: term and vote, the watermark, the headers of segments.
+    """
+
+    part: str
+    start: int
+    end: int
+
+    @property
+    def key(self) -> tuple[str, int]:
+        """What identifies it. Its end may move while it waits for a repair."""
+        return self.part, self.start
+
+
+@value
+class DamageFound:
+    """Stored data does not match its checksum, or cannot be read."""
+
+    damage: Damage
+
+
+@value
+class DamageRepaired:
+    """Damaged data has been restored, or is no longer needed."""
+
+    damage: Damage
 
 
 Input = (
@@ -196,6 +240,9 @@ Input = (
     | Checkpointed
     | Fetched
     | LookedUp
+    | CopyChecked
+    | DamageFound
+    | DamageRepaired
 )
 
 
@@ -244,7 +291,15 @@ class CatchUp:
     round: int
 
 
-Chore = GoOn | CatchUp | Received | Search  # what is `Received` belongs to a transfer; a `Search` goes on in the file
+@value
+class CheckCopy:
+    """Check, and repair if necessary, everything that is to replace the rounds up to this one; then feed `CopyChecked`."""
+
+    round: int
+
+
+# What is `Received` belongs to a transfer; a `Search` goes on in the file.
+Chore = GoOn | CatchUp | CheckCopy | Received | Search
 
 
 @value

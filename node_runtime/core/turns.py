@@ -173,7 +173,7 @@ def _tell_all(core: CoreState, chain: Chain) -> None:
 
 def same_round(core: CoreState, index: int, digest: bytes) -> Round | None:
     """The round that a peer names, if this node holds the same one."""
-    round_ = core.log.round(index) if core.log.base.index < index <= core.log.last.index else None
+    round_ = core.log.round_if_sound(index) if core.log.base.index < index <= core.log.last.index else None
     return round_ if round_ is not None and round_.digest == digest else None
 
 
@@ -185,7 +185,7 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
     if grant.round > core.log.last.index:
         core.writer.early_grant = (sender, grant)  # the ballot with the round comes on another connection and may arrive later
         return
-    round_ = core.log.round(grant.round) if grant.round > core.log.base.index else None
+    round_ = core.log.round_if_sound(grant.round) if grant.round > core.log.base.index else None
     if round_ is None or round_.digest != grant.digest:
         _refuse(core, leader, grant, short=False)
         return

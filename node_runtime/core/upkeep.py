@@ -11,9 +11,10 @@ the process: the node tries again, less and less often, and lets another node le
 
 from __future__ import annotations
 
+from node_runtime.core import damage
 from node_runtime.core.election import stand_aside
 from node_runtime.core.state import CoreState, FileState, Leader
-from node_runtime.core.steps import Compare, Compared, Copied, Copy, FileSynced
+from node_runtime.core.steps import FILE, Compare, Compared, Copied, Copy, Damage, FileSynced
 from node_runtime.protocol.round_codec import rendered
 
 RETRY_FIRST = 50_000
@@ -63,17 +64,19 @@ def on_compared(core: CoreState, compared: Compared) -> None:
         return
     if compared.after < core.log.base.index:  # the log has got another base meanwhile
         return
-    end = core.log.round(compared.index).end
-    if compared.changed or not is_scrubbed:
-        core.upto.synced = min(
-            core.upto.synced, compared.after
-        )  # what was missing below it has been rewritten and is not fsynced yet
-    if compared.changed:
-        core.counters["repairs"] += 1
-    if compared.changed or (isinstance(leader, Leader) and not is_scrubbed):
-        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
-    if is_scrubbed:
+    if is_scrubbed and not compared.changed:
         care.scrubbed = compared.index if compared.index < core.upto.copied else 0
+        return
+    end = core.log.round(compared.index).end
+    # What was missing below it has been rewritten and is not fsynced yet.
+    core.upto.synced = min(core.upto.synced, compared.after)
+    if is_scrubbed:
+        damage.record_repair(core, Damage(FILE, core.log.round(compared.after).end, end))
+    elif compared.changed:
+        core.counters["repairs"] += 1
+    if compared.changed or isinstance(leader, Leader):
+        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
+    if is_scrubbed:  # the next look at the same part moves on
         return
     core.upto.copied = compared.index
     if compared.index < _permitted(core):

@@ -71,6 +71,10 @@ class RoundMap:
         self._since += size
         self.last = last
 
+    def start_entry(self) -> None:
+        """Give the next frame an entry of its own, so that it can be read whatever happens to the frames before it."""
+        self._since = _STEP
+
     def has(self, index: int) -> bool:
         """Whether this is the map for a round."""
         return self.floor < index <= self.last

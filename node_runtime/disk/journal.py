@@ -18,12 +18,14 @@ from node_runtime.disk.frames import (
     Owner,
 )
 from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.patches import Patch, PatchFiles
 from node_runtime.disk.replay import NOTHING, OnCheckpoint, OnFrame, Scan, Tail, segment_name
 from node_runtime.disk.segments import Segments
 from node_runtime.disk.storage import (
     Storage,
     disk_error,
     disk_errors,
+    is_unreadable,
     remove,
 )
 from node_runtime.disk.term_file import StateFile
@@ -32,6 +34,9 @@ from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import unpack_rounds
 
 __all__ = ["HardState", "Journal"]
+
+LiveFrames = Generator[tuple[int, Frame, int], None, None]
+MAX_BROKEN = 16  # `.broken` files that a compacted journal keeps
 
 
 class Journal:
@@ -52,6 +57,8 @@ class Journal:
         self._oldest = self._first_needed = 1  # segments
         self._map = RoundMap()
         self.checkpoints = CheckpointFiles(storage, self._directory, owner.tag)
+        self.patches = PatchFiles(storage, self._directory, owner)
+        self.suspects: set[int] = set()  # rounds that could not be read, until they are repaired
 
     @classmethod
     def open(
@@ -170,22 +177,89 @@ class Journal:
         Raises: JournalError where the stored bytes are no longer what was written; DiskError.
         """
         self._check_usable()
-        base = self.checkpoints.base
-        if not (0 if base is None else base.round.index) < first <= self._map.last:
+        if not self._base < first <= self._map.last:
             return []
-        rounds: list[Round] = []
-        size = 0
-        with self._failing(), closing(self._frames(first)) as frames:
-            for _, frame, live_to in frames:
-                skipped = first + len(rounds) - frame.after - 1
-                for round_ in unpack_rounds(frame.payload, frame.held)[skipped : live_to - frame.after]:
-                    size += len(round_.encoded)
-                    if rounds and size > max_bytes:
-                        return rounds
-                    rounds.append(round_)
+        rounds = _unpack(self._until_unreadable(self._live_frames(first)), first, max_bytes)
+        if not rounds:
+            with self._failing():  # once more, to name an error of the disk
+                rounds = _unpack(self._live_frames(first), first, max_bytes)
         if not rounds:
             raise self.damaged(f"round {first}")
         return rounds
+
+    def read_if_sound(self, first: int, max_bytes: int) -> list[Round]:
+        """Return what `read` does. If round `first` is damaged, return nothing and add it to the `suspects` (rule 102).
+
+        Raises: JournalGone, DiskError.
+        """
+        self._check_usable()
+        if not self._base < first <= self._map.last:
+            return []
+        rounds = _unpack(self._until_unreadable(self._live_frames(first)), first, max_bytes)
+        if not rounds:
+            self._suspect(first)
+        return rounds
+
+    def check_rounds(self, first: int, max_bytes: int) -> int:
+        """Check the checksums of about `max_bytes` of frames from round `first` on, and return the last sound round.
+
+        If round `first` is damaged, it is added to the `suspects`. Raises: JournalGone, DiskError.
+        """
+        reached = first - 1
+        with closing(self._until_unreadable(self._live_frames(first))) as frames:
+            for _, frame, reached in frames:  # noqa: B007 - the last value is the result
+                max_bytes -= frame.end - frame.start
+                if max_bytes <= 0:
+                    break
+        if reached < first:
+            self._suspect(first)
+        return reached
+
+    def is_readable(self, index: int) -> bool:
+        """Whether a round of the log can be read. Raises: JournalGone, DiskError."""
+        with closing(self._until_unreadable(self._live_frames(index))) as frames:
+            return next(frames, None) is not None
+
+    def position_of(self, index: int) -> Resume | None:
+        """Return where the segments have a round, or will have the next one; None if they are damaged there.
+
+        Raises: JournalGone, DiskError.
+        """
+        if index > self._map.last:
+            return Resume(self._segments.current, self._segments.end, self._segments.last_frame + 1)
+        with closing(self._until_unreadable(self._frames(index))) as frames:
+            return next((Resume(segment, frame.start, frame.number) for segment, frame, _ in frames), None)
+
+    def add_patch(self, patch: Patch) -> None:
+        """Publish the draft of a patch. A replay trusts a patch only as far as the watermark, so that is synced first.
+
+        Raises: OSError, DiskError.
+        """
+        with self._failing():
+            self._segments.sync_promised()
+        self.patches.publish(patch)
+
+    @property
+    def segment_numbers(self) -> range:
+        """The segments that the log needs."""
+        return range(self._first_needed, self._segments.current + 1)
+
+    def restore_state(self) -> bool:
+        """Write term, vote and watermark again where they are damaged. Returns whether that was necessary.
+
+        Raises: JournalGone, DiskError.
+        """
+        self.check_in_place()
+        with self._failing():
+            return self._state.restore() | self._segments.restore_promised()
+
+    def restore_header(self, segment: int) -> bool:
+        """Write the header of a segment again if it is damaged. Returns whether that was necessary.
+
+        Raises: JournalError, DiskError.
+        """
+        with self._failing():
+            return segment >= self._first_needed and self._segments.restore_header(segment)
 
     def damaged(self, what: str) -> JournalError:
         """The error for something that cannot be read back. The next start replays all segments, and so finds the damage.
@@ -208,18 +282,28 @@ class Journal:
         with self._failing():
             yield from self.checkpoints.sessions(file)
 
-    def add_checkpoint(self, draft: CheckpointFile) -> None:
-        """Let the next start begin with this checkpoint of a decided round of the journal.
+    def add_checkpoint(self, draft: CheckpointFile) -> bool:
+        """Let the next start begin with this checkpoint of a decided round. Returns False while that round is damaged.
 
         Raises: OSError, JournalError.
         """
         index = draft.round.index
-        with closing(self._frames(index)) as frames:
-            resume = next((Resume(segment, frame.start, frame.number) for segment, frame, _ in frames), None)
+        resume = self.position_of(index) or self._position_in_patch(index)
         if resume is None:
-            raise self.damaged(f"round {index}")
+            self._suspect(index)
+            return False
         self.checkpoints.publish(draft, self._map.encode(index, resume), CHECKPOINT)
         self._map.forget(index, resume)
+        return True
+
+    def add_restart_point(self, draft: CheckpointFile) -> None:
+        """Let the next start begin with this draft, unless its round is damaged in the segments.
+
+        Raises: OSError, JournalError.
+        """
+        resume = self.position_of(draft.round.index)
+        if resume is not None:
+            self.checkpoints.publish_restart_point(draft, self._map.encode(draft.round.index, resume))
 
     def compact(self, index: int) -> None:
         """Let the log begin with the checkpoint of this round; `delete_one` gives the room back.
@@ -232,6 +316,7 @@ class Journal:
                 raise self.damaged(f"the index of round {index}")
             self._state.note_compaction()
             self.checkpoints.rename(self.checkpoints.files[index], BASE)
+            self._delete_old_remains()
         self._first_needed = resume.segment
 
     def install(self, draft: CheckpointFile) -> None:
@@ -255,6 +340,8 @@ class Journal:
 
         Raises: OSError.
         """
+        if self.patches.patches:
+            self.patches.delete([patch for patch in self.patches.patches if patch.last < self._base])
         if self._oldest >= self._first_needed:
             return self.checkpoints.delete_one(needed)
         remove(self._storage, f"{self._directory}/{segment_name(self._oldest)}")
@@ -267,7 +354,57 @@ class Journal:
         self._state.close()
         self._storage.close(self._lock)
 
-    def _frames(self, wanted: int) -> Generator[tuple[int, Frame, int]]:
+    @property
+    def _base(self) -> int:
+        """The round after which the log begins."""
+        base = self.checkpoints.base
+        return 0 if base is None else base.round.index
+
+    def _suspect(self, index: int) -> None:
+        self.suspects.add(index)
+        self._map.start_entry()
+
+    def _position_in_patch(self, index: int) -> Resume | None:
+        """Return where a replay begins behind a round that only a patch has.
+
+        The frame number is one too low. So the replay finds no frame there, and applies the patch first.
+        """
+        patches = self.patches.holding(index)
+        if not patches:
+            return None
+        resume = patches[-1].resume
+        return resume._replace(frame=resume.frame - 1)
+
+    def _delete_old_remains(self) -> None:
+        """Keep only the `.broken` files with the highest names, so that they cannot fill the disk (rule 109)."""
+        remains = [name for name in self._storage.listdir(self._directory) if ".broken" in name]
+        remains.sort(key=lambda name: (".log" in name, name))
+        for name in remains[:-MAX_BROKEN]:
+            self._storage.unlink(f"{self._directory}/{name}")
+
+    def _until_unreadable(self, frames: LiveFrames) -> LiveFrames:
+        """Yield these frames, and end quietly at a bad sector or a missing file."""
+        with self._failing():
+            try:
+                yield from frames
+            except OSError as error:
+                if not is_unreadable(error):
+                    raise
+                self.check_in_place()  # the whole journal may be gone
+
+    def _live_frames(self, wanted: int) -> LiveFrames:
+        """Yield the frames from round `wanted` on: those of a patch that has it, or else those of the segments."""
+        for patch in self.patches.holding(wanted):
+            is_found = False
+            with closing(self.patches.frames(patch, wanted)) as frames:
+                for frame in frames:
+                    is_found = True
+                    yield 0, frame, frame.after + frame.held
+            if is_found:
+                return
+        yield from self._frames(wanted)
+
+    def _frames(self, wanted: int) -> LiveFrames:
         """The frames with the live rounds from `wanted` on, each with its segment and its last live round; ends at damage."""
         rounds = self._map if self._map.has(wanted) else self.checkpoints.map_of(wanted)
         if rounds is None:
@@ -303,6 +440,7 @@ class Journal:
         self.checkpoints.tidy()
         self._oldest, self._first_needed = min(scan.segments, default=1), scan.first_needed
         self._map, self.synced_hint = scan.map, scan.synced
+        self.patches = scan.patches
         self._segments.go_on(end, promised)
 
     @contextmanager
@@ -322,3 +460,18 @@ class Journal:
     def _check_usable(self) -> None:
         if self._failed is not None:
             raise self._failed
+
+
+def _unpack(frames: LiveFrames, first: int, max_bytes: int) -> list[Round]:
+    """Return the live rounds of these frames from `first` on: at least one if there is one, then up to `max_bytes`."""
+    rounds: list[Round] = []
+    size = 0
+    with closing(frames):
+        for _, frame, live_to in frames:
+            skipped = first + len(rounds) - frame.after - 1
+            for round_ in unpack_rounds(frame.payload, frame.held)[skipped : live_to - frame.after]:
+                size += len(round_.encoded)
+                if rounds and size > max_bytes:
+                    return rounds
+                rounds.append(round_)
+    return rounds

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, first_frame
 from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.patches import Patch, PatchFiles
 from node_runtime.disk.storage import Storage, create_durably, opened, write_all, write_zeros
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.protocol.checkpoint import Checkpoint
@@ -87,18 +88,63 @@ class Scan:
         self.term = 0
         self.first_needed = 1  # the segment in which the log begins
         self.segments = segment_numbers(storage, directory)
+        self.patches = PatchFiles(storage, directory, owner)
+        self.patches.load()
+        self._floor = 0  # a checkpoint or a patch stands for the rounds up to here
+        self._decided = 0
+        self._parents = {patch.after: b"" for patch in self.patches.patches}  # digests of the rounds that patches follow
 
     def path(self, number: int) -> str:
         """The path of a segment."""
         return f"{self._directory}/{segment_name(number)}"
 
-    def replay(self, floor: int = 0, resume: Resume = BEGINNING) -> End:
+    def replay(self, floor: int = 0, resume: Resume = BEGINNING, known: RoundMap | None = None) -> End:
         """Feed every sound frame from `resume` on, without the rounds up to `floor`, which a checkpoint stands for.
 
+        `known` is the map up to `floor`, if there is one. Where the segments are damaged, the replay continues with a patch.
         Raises: JournalError for a gap in sound frames (rule 22) or a foreign segment (rule 27); OSError.
         """
+        self.map = RoundMap(floor) if known is None else known
+        self._floor = self._decided = floor
+        end = self._replay_segments(resume)
+        while (patch := next(filter(self._can_apply, self.patches.patches), None)) is not None:
+            self._apply(patch)
+            end = self._replay_segments(patch.resume)
+        return end
+
+    def _can_apply(self, patch: Patch) -> bool:
+        """Whether a patch leads from the end of the sound frames to a later place in these segments."""
+        resume = patch.resume
+        if resume.frame <= self._number + 1 or patch.last < self._decided:
+            return False
+        if self._promised is not None and self._promised < resume.frame - 1:  # an older version has cut the journal since
+            return False
+        follows = patch.after <= self.map.last and self._parents[patch.after] == patch.parent
+        if patch.after > self._decided and not follows:
+            return False
+        if not self.can_resume(resume, None):
+            return False
+        if resume.offset == SEGMENT_HEADER and self._first(resume.segment) != resume.frame:
+            return False
+        return self.patches.is_complete(patch)
+
+    def _apply(self, patch: Patch) -> None:
+        """Feed the rounds of a patch in place of all frames before the one at which it resumes."""
+        after = max(patch.after, self._decided)
+        self.map.cut(patch.resume.frame, after)
+        self._on_frame(after, (), after)
+        for frame in self.patches.frames(patch, after + 1):
+            skipped = max(0, after - frame.after)
+            rounds = unpack_rounds(frame.payload, frame.held)[skipped:]
+            self._on_frame(frame.after + skipped, rounds, frame.decided)
+            self.term = rounds[-1].term
+        if after < patch.last:
+            self.map.add(after + 1, patch.last, patch.resume.segment, patch.resume.offset, 0)
+        self._floor = self._decided = patch.last
+
+    def _replay_segments(self, resume: Resume) -> End:
         end, offset = NOTHING, resume.offset
-        self.map, self._number = RoundMap(floor), resume.frame - 1
+        self._number = resume.frame - 1
         for wanted, number in enumerate([number for number in self.segments if number >= resume.segment], resume.segment):
             if number != wanted or (offset == SEGMENT_HEADER and self._first(number) != self._number + 1):
                 break
@@ -116,13 +162,18 @@ class Scan:
         if not set(self.segments).issuperset(range(first.segment, resume.segment)):
             files.forget_all_but_base()
             resume = first
-        newest = files.newest
+        newest, known = files.newest, None
+        restart = files.load_restart_point(self.can_resume)
+        if restart is not None and set(self.segments).issuperset(range(first.segment, restart.resume.segment)):
+            newest, resume, known = restart
+        else:
+            files.has_restart_point = False
         if newest is None:
             return self.replay()
         if on_checkpoint is not None:
             on_checkpoint(newest.checkpoint, files.sessions(newest), None if files.base is None else files.base.round)
         self.term = newest.round.term
-        return self.replay(newest.round.index, resume)
+        return self.replay(newest.round.index, resume, known)
 
     def can_resume(self, resume: Resume, round_: Round | None) -> bool:
         """Whether the segment of `resume` is there, and if a round is given, whether the frame there holds it.
@@ -163,7 +214,7 @@ class Scan:
             raise JournalError(
                 f"{where} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
             ) from error
-        after = max(frame.after, self.map.floor)
+        after = max(frame.after, self._floor)
         rounds = rounds[after - frame.after :]
         if after < self.map.last:
             self.map.cut(frame.number, after)
@@ -171,7 +222,10 @@ class Scan:
         if rounds:
             self.map.add(rounds[0].index, rounds[-1].index, segment, frame.start, frame.end - frame.start)
             self.term = rounds[-1].term
+        if self._parents:
+            self._parents |= {round_.index: round_.digest for round_ in rounds if round_.index in self._parents}
         self._number = frame.number
+        self._decided = max(self._decided, min(frame.decided, self.map.last))
         self.synced = max(self.synced, frame.synced)
         if self._unsure is None and (self._promised is None or frame.number > self._promised):
             self._unsure = frame.start
@@ -216,6 +270,7 @@ class Scan:
 
         Raises: OSError.
         """
+        self.patches.delete([patch for patch in self.patches.patches if patch.resume.frame > end.number + 1])
         for number in reversed([number for number in self.segments if number > end.segment]):
             self._storage.rename(self.path(number), self._broken_name(segment_name(number)))
             self._storage.fsync_dir(self._directory)

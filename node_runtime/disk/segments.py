@@ -20,6 +20,7 @@ from node_runtime.disk.frames import (
     encode_frame,
     encode_promised,
     encode_segment_header,
+    first_frame,
 )
 from node_runtime.disk.replay import End, segment_name
 from node_runtime.disk.storage import (
@@ -27,6 +28,7 @@ from node_runtime.disk.storage import (
     check_in_place,
     create_durably,
     disk_error,
+    is_unreadable,
     opened,
     prepare,
     publish,
@@ -103,6 +105,44 @@ class Segments:
             return
         with opened(self._storage, f"{self._directory}/{segment_name(segment)}") as handle:
             yield FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed)
+
+    def sync_promised(self) -> None:
+        """Write the watermark again, and make it durable."""
+        write_all(self._storage, self._promised, encode_promised(self._seed, self.last_frame), 0)
+        self._storage.fdatasync(self._promised)
+
+    def restore_promised(self) -> bool:
+        """Write the watermark again if it is damaged. Returns whether that was necessary."""
+        if self._storage.pread(self._promised, PROMISED_BYTES, 0) == encode_promised(self._seed, self.last_frame):
+            return False
+        self.sync_promised()
+        return True
+
+    def restore_header(self, segment: int) -> bool:
+        """Write the header of a segment again if it is damaged or the segment is gone. Returns whether that was necessary.
+
+        If the first frame is lost too, the header names frame 0. A replay then needs a patch to get past it.
+        """
+        storage = self._storage
+        path = f"{self._directory}/{segment_name(segment)}"
+        if storage.info_at(path) is None:
+            storage.close(storage.open(path, create=True))
+        with opened(storage, path) as handle:
+            try:
+                if first_frame(storage.pread(handle, SEGMENT_HEADER, 0), path, self._owner, segment) is not None:
+                    return False
+                frame = FrameReader(storage, handle, storage.info(handle).size, self._seed).frame_at(SEGMENT_HEADER)
+            except OSError as error:
+                if not is_unreadable(error):
+                    raise
+                return False  # the header may be sound, and the check of the rounds reports a bad sector
+            first = 0 if frame is None else frame.number
+            if segment == self.current and self.end == SEGMENT_HEADER:
+                first = self.last_frame + 1
+            write_all(storage, handle, encode_segment_header(self._owner, segment, first), 0)
+            storage.fdatasync(handle)
+        storage.fsync_dir(self._directory)
+        return True
 
     def close(self) -> None:
         """Close the segment and the watermark."""

@@ -9,7 +9,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from errno import ENOENT, ENOSPC
+from errno import EIO, ENOENT, ENOSPC
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
@@ -232,6 +232,11 @@ def write_zeros(storage: Storage, handle: int, start: int, end: int) -> None:
     """
     for offset in range(start, end, _CHUNK):
         write_all(storage, handle, bytes(min(_CHUNK, end - offset)), offset)
+
+
+def is_unreadable(error: OSError) -> bool:
+    """Whether a failed read means that stored data is lost: a bad sector, or a file that is gone."""
+    return error.errno in (EIO, ENOENT)
 
 
 def remove(storage: Storage, path: str) -> None:

@@ -124,6 +124,18 @@ class StateFile:
         with disk_errors(self._path):
             check_in_place(self._storage, self._path, self._inode, self._latest, 0)
 
+    def restore(self) -> bool:
+        """Write both slots again if one of them is damaged. Returns whether that was necessary.
+
+        Raises: JournalGone, DiskError.
+        """
+        with disk_errors(self._path):
+            slots = [self._storage.pread(self._handle, len(self._latest), place) for place in (0, SLOT_BYTES)]
+        if slots == [self._latest, self._latest]:
+            return False
+        self.save(self.state)
+        return True
+
     def check_members(self, members: frozenset[int]) -> None:
         """Compare the first members with those that the node is told (rule 64).
 

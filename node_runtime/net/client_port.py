@@ -75,6 +75,9 @@ class NodePort(Protocol):
     def health(self) -> tuple[bool, str]:
         """Whether this node can have messages decided, and why not."""
 
+    def outage(self) -> str:
+        """Why requests time out although a majority may be there, such as a file that cannot be written; or empty."""
+
     def metrics(self) -> str:
         """What a monitoring tool wants to know, in the text format of OpenMetrics."""
 

@@ -321,6 +321,10 @@ class NativeTalk:
         self._asked -= 1
         if last is not None:
             self._sink.reply(ok_line({"session": session, "last_seq": last}))
+        elif outage := self._port.outage():
+            self._sink.reply(
+                error_line("unavailable", f"{outage}; try again, or use another node", session=session, retry=True)
+            )
         else:
             why = "this node cannot reach a majority to confirm it; try again, or use another node"
             self._sink.reply(error_line("no_quorum", why, session=session, retry=True))

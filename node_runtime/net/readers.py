@@ -151,7 +151,9 @@ class Readers:
         for stream in streams:
             if self.streams.get(stream.connection) is not stream:
                 continue
-            if end is None:
+            if end is None and (outage := self._port.outage()):
+                self._finish(stream, error_line("unavailable", f"{outage}; use another node", retry=True))
+            elif end is None:
                 why = "this node cannot reach a majority to confirm the end of the log; use another node"
                 self._finish(stream, error_line("no_quorum", why, retry=True))
             elif not stream.has_started and stream.offset > end:

@@ -25,6 +25,7 @@ GENESIS: Digest = bytes(DIGEST_SIZE)
 
 LEVEL = 1  # the highest level of the log that this version can follow; at 1, journals may be compacted (docs/decisions/0011)
 THE_FILE = 0  # in place of the round of a checkpoint
+THE_ROUNDS = 2**64 - 1  # the same; versions before 0.3.0 answer that they have no such checkpoint
 
 MAX_NODES = 64
 MAX_MESSAGE = 16 * 1024
@@ -324,7 +325,10 @@ class Compacted:
 
 @value
 class Fetch:
-    """Asks for `size` bytes of the checkpoint of a round, or of `THE_FILE`; with a size of 0, for the newest checkpoint."""
+    """Asks for `size` bytes of the checkpoint of a round, or of `THE_FILE`; with a size of 0, for the newest checkpoint.
+
+    With `THE_ROUNDS`, it asks for about `size` bytes of decided rounds, and `offset` is the first of them.
+    """
 
     term: int
     checkpoint: int
@@ -334,7 +338,7 @@ class Fetch:
 
 @value
 class Piece:
-    """The answer, with less `data` if the sender lacks it; `total` is the size of the whole checkpoint."""
+    """The answer, with less `data` if the sender lacks it; `total` is the checkpoint's size, or a number of rounds."""
 
     term: int
     checkpoint: int

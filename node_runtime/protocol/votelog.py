@@ -38,6 +38,9 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "file_error": ("error", "retry_us"),  # the disk of the shared file refused a call
     "file_recovered": (),  # it works again
     "restored": ("last",),  # a node with a damaged journal has fetched it again
+    "damage": ("part", "start", "end"),  # rounds of its journal, a checkpoint or bytes of the file are damaged
+    "repaired": ("part", "start", "end"),  # they are sound again
+    "rolled_back": ("peer", "confirmed"),  # leader; a peer has lost rounds that it had confirmed
     "checkpoint": ("last", "position", "digest"),  # this node has made the checkpoint of round `last`
     "checkpoint_delayed": ("error",),  # there is no room for one
     "compacted": ("last", "position"),  # it no longer keeps the rounds up to `last`

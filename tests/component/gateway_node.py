@@ -89,6 +89,9 @@ class OneNode:
         self._size = len(self.content)
         self.gateway.flush()
 
+    def outage(self) -> str:
+        return ""
+
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
         answer(self.last.get(session, 0) if self.leader else None)
 

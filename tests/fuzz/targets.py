@@ -49,6 +49,9 @@ class Desk:
             assert message.block.count(b"\n") == 2, "a message never forges a block"
         self.submitted += messages
 
+    def outage(self) -> str:
+        return ""
+
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
         """Nothing is known of anybody."""
         answer(0)

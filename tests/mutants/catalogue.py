@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants import (
     mutants_checkpoints,
+    mutants_damage,
     mutants_disk,
     mutants_log,
     mutants_members,
@@ -21,5 +22,6 @@ MUTANTS = (
     *mutants_net.MUTANTS,
     *mutants_members.MUTANTS,
     *mutants_checkpoints.MUTANTS,
+    *mutants_damage.MUTANTS,
     *mutants_recovery.MUTANTS,
 )

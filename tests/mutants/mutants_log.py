@@ -495,7 +495,7 @@ MUTANTS = (
         "a waiting message expires while others are answered",
         "67",
         "core/intake.py",
-        "now - max(queue.since, others) >= self._timeout",
+        "now - self._progress_of(queue) >= self._timeout",
         "now - queue.since >= self._timeout",
         (INTAKE,),
     ),

@@ -253,7 +253,7 @@ MUTANTS = (
         "a takeover compares from the size",
         "44",
         "effects.py",
-        "        if log.round(after).end > size:\n",
+        "        if before is not None and before.end > size:\n",
         "        if True:\n",
         (DUTIES,),
     ),

@@ -1,7 +1,7 @@
 """What a checker is: it sees the run from outside the nodes, one promise each, and fails loudly.
 
 `Tell` passes on what happens to those who watch for it. The checkers themselves are in `truth`, `log_checkers`,
-`file_checkers` and `promise_checkers`.
+`file_checkers`, `health_checkers` and `promise_checkers`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from node_runtime.core.steps import WriteTurn
+from node_runtime.core.steps import Asked, Submitted, WriteTurn
 from node_runtime.protocol.messages import NodeId, PeerMessage, Round
 
 if TYPE_CHECKING:
@@ -58,6 +58,9 @@ class Checker:
 
     def on_read(self, world: World, content: bytes, node: NodeId) -> None:
         """Somebody has read the shared file, or the copy of a node."""
+
+    def on_request(self, world: World, node: SimNode, request: Submitted | Asked) -> None:
+        """A node takes in a client's request."""
 
     def on_ack(self, world: World, line: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
         """A node acknowledges a message."""

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from tests.simulation.clients import ENDLESS
+from tests.simulation.damage import damage_old_data, roll_back_later
 from tests.simulation.disk import SimDisk
 from tests.simulation.membership import change_members, is_calm, lose_a_disk_unnoticed
 from tests.simulation.node_disk import CALLS, STAGES, Doom, Freeze
@@ -305,11 +306,13 @@ _STRIKES: dict[str, Callable[[World, SimNode], None]] = {
     "kill": _kill,
     "members": change_members,
     "mount": _mount,
+    "old_damage": damage_old_data,
     "one_way": _one_way,
     "partition": _partition,
     "pause": _pause,
     "power": _power,
     "reconnect": _reconnect,
+    "rollback": roll_back_later,
     "rot": _rot,
     "torn_write": _torn_write,
     "dead": _die_for_good,

@@ -29,7 +29,7 @@ def change_members(world: World, _: SimNode) -> None:
     elif free:
         wishes += [AddMember(node.id, f"node:{node.id}") for node in (lost or free)]
     if not lost:
-        wishes += [RemoveMember(seat, KEY) for seat in seats]
+        wishes += [RemoveMember(seat, KEY) for seat in seats if _leaves_a_sound_journal(world, seat)]
     wish = world.rng.choice(wishes)
     if objection(leader.state, wish):
         _lose_a_disk(world)
@@ -39,6 +39,13 @@ def change_members(world: World, _: SimNode) -> None:
     world.totals.changes[type(wish).__name__] += 1
     world.trace(leader.id, {"event": "wish", "what": type(wish).__name__, "seat": wish.seat})
     leader.later(wish)
+
+
+def _leaves_a_sound_journal(world: World, leaver: int) -> bool:
+    """Whether another voter has all old rounds. Nobody can know of damage that has not been found yet."""
+    voters = world.truth.voters(world, len(world.truth.rounds))
+    is_any_damaged = any(node.has_old_damage for node in world.nodes)
+    return not is_any_damaged or any(not world.nodes[seat].has_old_damage for seat in voters if seat != leaver)
 
 
 def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
@@ -94,6 +101,8 @@ def _lose_a_disk(world: World) -> None:
     if len(voters) < 3 or any(node.is_lost for node in world.nodes) or not is_calm(world):
         return
     node = world.nodes[world.rng.choice(voters)]
+    if not _leaves_a_sound_journal(world, node.id):
+        return
     world.totals.changes["lost disk"] += 1
     node.lose_disk()
     world.after(world.rng.randint(1, 500_000), node.boot)

@@ -44,6 +44,8 @@ KINDS = (
     "write_back",
 )
 MEMBERS = "members"
+OLD_DAMAGE = "old_damage"  # in the journal of a running node, behind its checkpoints
+ROLLBACK = "rollback"  # a node returns from a snapshot
 DEAD = "dead"  # processes that nobody starts again
 VANISH = "vanish"  # where the marks of the journals are lost with the disk; only with copies of the file
 
@@ -113,7 +115,19 @@ class Plan:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {VANISH})  # one fault of a disk at a time
         elif seed % 7 == 1 and seed % 5:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {DEAD})
-        return plan.with_members() if seed % 5 == 0 else plan
+        plan = plan.with_members() if seed % 5 == 0 else plan
+        return plan.with_slow_damage()
+
+    def with_slow_damage(self) -> Plan:
+        """The same, perhaps with damage in old data or with rollbacks. Neither comes on top of a loss for good."""
+        rng = random.Random(f"damage {self.seed}")
+        if self.kinds & {DEAD, VANISH} or self.nodes < 3:
+            return self
+        if MEMBERS not in self.kinds and rng.random() < 0.3:
+            return replace(self, kinds=self.kinds | {ROLLBACK})
+        if rng.random() < (0.6 if MEMBERS in self.kinds else 0.3):
+            return replace(self, kinds=self.kinds | {OLD_DAMAGE}, checkpoint_bytes=1024, segment_bytes=4096)
+        return self
 
     def with_members(self) -> Plan:
         """The same, but the members change."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from node_runtime.core.consensus import Core
 from node_runtime.core.members import is_outside
 from node_runtime.core.state import CoreState
-from node_runtime.core.steps import Input, LinkBusy, LinkChanged, Output, Received, TurnDone
+from node_runtime.core.steps import Asked, Input, LinkBusy, LinkChanged, Output, Received, Submitted, TurnDone
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import REPLACED, SharedFile
 from node_runtime.disk.storage import create_durably, make_dir
@@ -78,6 +78,7 @@ class SimNode:
         self.rate = 1.0
         self.rot = 0
         self.rotted_state = False
+        self.has_old_damage = False  # it may depend on others for old rounds
         self.fsync = 0  # what each fsync of its own disk takes
         self.slow_until = 0
         self.busy_until = 0
@@ -183,6 +184,7 @@ class SimNode:
         """Its disk is gone for good; the operator has said that an empty one takes its place, or nobody has said a word."""
         self.kill()
         self.is_lost, self.lost, self.durable = True, self.durable, {}
+        self.has_old_damage = False
         self.disk = SimDisk(random.Random(f"disk {self.world.plan.seed} {self.id} {self.starts}"))
         self.world.unsure.add(self.id)
         self.world.network.forget(self.id)
@@ -324,6 +326,9 @@ class SimNode:
     def _step(self, inputs: list[Input]) -> list[Input]:
         assert self.core is not None
         held, self._held = self._held, []
+        for item in inputs:
+            if isinstance(item, Submitted | Asked):
+                self.world.tell.on_request(self, item)
         out = self.core.step(self.ticks(), held + inputs)
         self.world.totals.steps += 1
         self._observe()

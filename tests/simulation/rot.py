@@ -35,7 +35,7 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
         name = rng.choice(checkpoints)
         disk.flip(name, rng.randrange(len(disk.content(name))), rng.randrange(8))
         return True
-    spans = [(name, low, high) for name in segments for low, high in _frames(node, name)]
+    spans = [(name, low, high) for name in segments for low, high in sound_frames(node, name)]
     if world.plan.kinds & {"power", "crash"}:
         synced = [
             (name, low, high)
@@ -53,11 +53,11 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
 def flip_first_frame(node: SimNode) -> None:
     """Flip a bit in the oldest frame of a stopped node's journal, where nobody can take it for a torn write."""
     name = min(name for name in node.disk.names if "/journal/" in name and name.endswith(".log"))
-    node.disk.flip(name, _frames(node, name)[0][0] + 4, 0)
+    node.disk.flip(name, sound_frames(node, name)[0][0] + 4, 0)
     node.rot += 1
 
 
-def _frames(node: SimNode, name: str) -> list[tuple[int, int]]:
+def sound_frames(node: SimNode, name: str) -> list[tuple[int, int]]:
     """The sound frames of a segment as [start, end)."""
     storage = node.disk.mount()
     faults, node.disk.faults = node.disk.faults, []

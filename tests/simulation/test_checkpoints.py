@@ -12,7 +12,7 @@ from node_runtime.checkpoints.making import Difference
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, Fetched, Received, RemoveMember
-from node_runtime.errors import ConfigError, JournalError, SharedFileError
+from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.messages import LEVEL, THE_FILE, Ballot, Fetch, Member, No, Piece, Policy, Vote
 from node_runtime.protocol.round_codec import encode_member_round
@@ -86,10 +86,9 @@ def test_rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
     node = world.nodes[0]
     newest = node.journal.checkpoints.newest
     node.disk.flip(newest.path, newest.sessions.start)
-    with pytest.raises(JournalError, match=r"the checkpoint of round \d+ cannot be read back"):
-        world.write(40)
-    restart(node)
-    world.write(20)
+    world.write(40)
+    world.until(lambda: not node.state.damage)
+    assert node.state.counters["repaired_checkpoint"] == 1
     assert node.journal.checkpoints.newest.round.index > newest.round.index
     world.end()
 

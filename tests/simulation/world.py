@@ -19,6 +19,7 @@ from tests.simulation.checkers import Checker, Tell, Violation
 from tests.simulation.clients import Crowd, SimClient, Usurper
 from tests.simulation.disk import File, SimDisk
 from tests.simulation.file_checkers import file_checkers
+from tests.simulation.health_checkers import health_checkers
 from tests.simulation.log_checkers import log_checkers
 from tests.simulation.network import Network
 from tests.simulation.node_disk import COPY, OUTPUT
@@ -29,7 +30,7 @@ from tests.simulation.totals import Totals
 from tests.simulation.truth import Truth
 
 KEPT_LINES = 400
-COUNTED = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", "installed"
+COUNTED = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", "installed", "repaired", "rolled_back"
 
 
 class World:
@@ -56,7 +57,8 @@ class World:
         self._numbers = 0
         self._hash = hashlib.blake2b(digest_size=16)
         self.truth = Truth()
-        self.checkers: list[Checker] = [self.truth, *log_checkers(), *file_checkers(), *promise_checkers(), *extra]
+        self.checkers: list[Checker] = [self.truth, *log_checkers(), *file_checkers(), *promise_checkers()]
+        self.checkers += [*health_checkers(), *extra]
         self.tell = Tell(self, self.checkers)
         self.texts: dict[tuple[str, int], tuple[int, str]] = {}  # (session, seq) -> (time, text), all that clients sent
         self.invoked: dict[tuple[str, int], int] = {}

@@ -1,6 +1,7 @@
 """Which change of members `up` asks for next."""
 
-from votesync_cli.engines.membership import next_step
+from votesync_cli.engines.base import NodeStatus
+from votesync_cli.engines.membership import next_step, replacement_risk
 
 WANTED = {node: f"node:{node}" for node in range(3)}
 
@@ -43,3 +44,20 @@ def test_a_lost_journal_goes_before_its_successor_comes():
 def test_an_invitation_that_is_no_longer_wanted_is_withdrawn():
     assert asked(members(0, 1, 2) | {"joining": 3}, WANTED) == {"op": "members", "remove": 3}
     assert asked(members(0, 1, 2) | {"joining": 3}, WANTED, lost=[2]) == {"op": "members", "remove": 3}
+
+
+def test_rule_103_a_silent_member_goes_before_one_that_works():
+    assert asked(members(0, 1, 2, 3, 4), WANTED) == {"op": "members", "remove": 4}
+    assert asked(members(0, 1, 2, 3, 4) | {"silent": [3]}, WANTED) == {"op": "members", "remove": 3}
+
+
+def test_rule_103_a_healthy_node_is_replaced_only_while_the_others_are_sound():
+    def risk(*statuses):
+        nodes = [NodeStatus(f"n{number}", number, "running", status, "not running") for number, status in enumerate(statuses)]
+        return replacement_risk(nodes, 0)
+
+    healthy = {"healthy": True}
+    assert risk(healthy, healthy, healthy) == ""
+    assert risk(None, healthy, None) == ""
+    assert risk(healthy, healthy, None) == "node 2 is not (not running)"
+    assert risk(healthy, healthy | {"damage": [{"part": "journal"}]}, healthy) == "node 1 has damage that is not repaired yet"

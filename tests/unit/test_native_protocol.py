@@ -32,6 +32,9 @@ class Desk:
         assert client is self.talk
         self.submitted += messages
 
+    def outage(self) -> str:
+        return ""
+
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
         self.asked.append(answer)
 

@@ -10,7 +10,7 @@ import typer
 from votesync_cli.common import Common
 from votesync_cli.engines import choice
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.membership import converge
+from votesync_cli.engines.membership import SETTLE_SECONDS, check_replacement, converge
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import TimeoutOption
@@ -25,7 +25,8 @@ NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a se
 def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
-    Clients keep writing meanwhile. What is left of the old journal is kept under .votesync.
+    Clients keep writing meanwhile. What is left of the old journal is kept under .votesync. A healthy node is
+    replaced only while all others are healthy too.
 
     Examples:
       votesync replace 2
@@ -35,6 +36,7 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
         if project.links is not None:
             raise UsageError(f"{service.title} has no journal to replace.", "Name a node, by its id: `votesync replace 2`.")
 
+        check_replacement(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         there = next((current for current in engine.observe(project) if current.service == service.name), None)
         if there is not None and there.host:
             say(f"Replacing {service.name}, which is on {there.host}{f': {there.problem}' if there.problem else ''}")

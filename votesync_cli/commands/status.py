@@ -11,12 +11,15 @@ from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.result import Answer, Table
+from votesync_cli.votes.text import damaged_part, nodes_text
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 
 
 def status(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
     """Show what each node reports. The exit code is 1 unless a majority of nodes is healthy.
+
+    A node is healthy if a message sent to it would be written.
 
     Examples:
       votesync status
@@ -41,19 +44,26 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
 
 def _cells(node: NodeStatus) -> tuple[str, ...]:
     reported = node.status or {}
-    lag = max(0, int(reported["last"]) - int(reported["decided"])) if {"last", "decided"} <= reported.keys() else None
+    lag = None
+    if {"last", "decided"} <= reported.keys():
+        newest = max(int(reported["last"]), int(reported.get("leader_decided", 0)))
+        lag = max(0, newest - int(reported["decided"]))
     numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
     role = str(reported.get("role", "unknown")) if reported else node.state if node.state != "running" else "unreachable"
     return str(node.node), role, *("-" if number is None else str(number) for number in numbers)
 
 
 def _notes(node: NodeStatus) -> Iterator[str]:
-    """Why a node is not healthy, and its active faults."""
+    """Why a node is not healthy, its damage, and its active faults."""
     if node.status is None:
         yield node.problem.rstrip(".")
         return
     if not node.status.get("healthy"):
         yield str(node.status.get("why", "not healthy"))
+    for damage in node.status.get("damage", ()):
+        yield f"damaged, not repaired yet: {damaged_part(damage['part'], damage['start'], damage['end'])}"
+    if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):
+        yield f"journals are not compacted until {nodes_text(waited_for)} can follow"
     if kinds := sorted({str(fault.get("kind")) for fault in node.faults}):
         yield f"faults: {', '.join(kinds)}"
 

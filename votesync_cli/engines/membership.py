@@ -7,16 +7,19 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.engines.base import Engine
+from votesync_cli.engines.base import Engine, NodeStatus
+from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import POLL, ticks, wait_until
-from votesync_cli.errors import TimedOut, VotesyncError
+from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import PEER_PORT, node_service
+
+SETTLE_SECONDS = 10.0  # that other nodes get to become healthy before a replacement is refused
 
 
 class MemberChange(NamedTuple):
@@ -32,7 +35,8 @@ def next_step(
     """The next step from the members that a leader names to those that are `wanted` (node id -> its address for peers).
 
     None: they are the same. Nodes come before others go, so that the cluster survives as many faults as before at any time.
-    Members whose journals are `lost` are removed first, even if they are wanted. Those that are `unfit` cannot lead now.
+    Members whose journals are `lost` are removed first, even if they are wanted. Of the others that have to go, the silent
+    ones go first, so that no working voter leaves while a dead one still counts. Those that are `unfit` cannot lead now.
     """
     voters = {member["node"]: member["voter"] for member in members["members"]}
     asks: dict[str, object] = {"op": "members"}
@@ -49,7 +53,8 @@ def next_step(
             return MemberChange(
                 asks | {"add": {"node": missing[0], "address": address}}, f"Adding node {missing[0]} to the members"
             )
-    gone = [*lost, *sorted(voters.keys() - wanted.keys(), reverse=True)]
+    silent = members.get("silent", ())  # nodes before 0.3.0 do not say
+    gone = [*lost, *sorted(voters.keys() - wanted.keys(), key=lambda node: (node in silent, node), reverse=True)]
     if not gone:
         return None
     if members["leader"] == gone[0]:
@@ -57,6 +62,38 @@ def next_step(
         heir = next((node for node in heirs if node not in unfit), heirs[0])
         return MemberChange({"op": "lead", "node": heir}, f"Node {gone[0]} hands leadership over to node {heir}")
     return MemberChange(asks | {"remove": gone[0]}, f"Removing node {gone[0]} from the members")
+
+
+def replacement_risk(nodes: Sequence[NodeStatus], replaced: int) -> str:
+    """Return why the cluster needs a node that is to be replaced, or an empty string if it does not.
+
+    A replacement removes the node first. That costs nothing if it does not work anyway, and little if all others do.
+    """
+    if not any(node.node == replaced and node.get("healthy") for node in nodes):
+        return ""
+    others = [node for node in nodes if node.node != replaced]
+    for other in others:
+        if not other.get("healthy"):
+            return f"node {other.node} is not ({other.get('why') or other.problem.rstrip('.')})"
+        if other.get("damage"):
+            return f"node {other.node} has damage that is not repaired yet"
+    return ""
+
+
+def check_replacement(engine: Engine, project: ComposeProject, replaced: int, seconds: float) -> None:
+    """Wait until a node can be replaced without weakening a cluster that is weak already.
+
+    Raises: CommandFailed.
+    """
+    risk = ""
+    for _ in ticks(seconds):
+        risk = replacement_risk(ask_nodes(engine, project, 2.0), replaced)
+        if not risk:
+            return
+    raise CommandFailed(
+        f"Cannot replace node {replaced} now: it is healthy, but {risk}.",
+        f"Start or replace that node first. To replace node {replaced} anyway, run `votesync stop {replaced}` before.",
+    )
 
 
 def converge(

@@ -335,6 +335,29 @@ class Restored(Happening):
     last: int
 
 
+class Damage(Happening):
+    """A node has found damage: in rounds `start` to `end` of its journal, in a checkpoint, or in bytes of the file."""
+
+    start: int
+    end: int
+    part: str = ""
+
+
+class Repaired(Happening):
+    """A node has repaired what a `Damage` event named."""
+
+    start: int
+    end: int
+    part: str = ""
+
+
+class RolledBack(Happening):
+    """A leader has found that node `peer` no longer has round `confirmed`, which it had confirmed."""
+
+    peer: int
+    confirmed: int
+
+
 class Checkpoint(Happening):
     """A node has made the checkpoint of round `last`, which ends at byte `position` of the file."""
 

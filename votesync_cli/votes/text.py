@@ -51,6 +51,17 @@ def nodes_text(nodes: Sequence[int]) -> str:
     return f"node{'s' if len(nodes) > 1 else ''} {list_text(nodes)}"
 
 
+def damaged_part(part: str, start: int, end: int) -> str:
+    """Describe the part of a node's data that a `damage` event or its status names."""
+    if part == "checkpoint":
+        return f"the checkpoint of round {start}"
+    if part == "file":
+        return f"bytes {start:,} to {end:,} of the file"
+    if not start:
+        return "the metadata of the journal"
+    return f"rounds {start} to {end} of the journal"
+
+
 def round_numbers() -> Iterator[int]:
     """1, 2, 5, 10, 20, 50 and so on."""
     return (step * 10**power for power in itertools.count() for step in (1, 2, 5))

@@ -17,7 +17,7 @@ from votesync_cli.result import plural
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event, Happening
 from votesync_cli.votes.faults import merge_cuts
-from votesync_cli.votes.text import duration, list_text, nodes_text
+from votesync_cli.votes.text import damaged_part, duration, list_text, nodes_text
 
 MOST_WRITERS = 12  # named in a phrase
 
@@ -45,6 +45,7 @@ _PHRASES: dict[type[Event], str] = {
     events.Repair: "checked the file up to byte {e.end:,}, rewrote {e.changed:,} bytes",
     events.FileError: "cannot use the shared file: {e.error}",
     events.FileRecovered: "can use the shared file again",
+    events.RolledBack: "finds that node {e.peer} has lost rounds up to {e.confirmed}, and sends them again",
     events.Checkpoint: "made a checkpoint of round {e.last}",
     events.CheckpointDelayed: "cannot write a checkpoint: {e.error}",
     events.Compacted: "compacted its journal up to round {e.last}",
@@ -63,6 +64,10 @@ def phrase(event: Event, *, many: bool = False) -> str:
             return f"start{s} {'a pre-vote' if event.pre else 'an election'}"
         case events.Leader():
             return f"leads, with the votes of {_names(event.votes)}"
+        case events.Damage():
+            return f"found damage in {damaged_part(event.part, event.start, event.end)}"
+        case events.Repaired():
+            return f"repaired {damaged_part(event.part, event.start, event.end)}"
         case events.NoQuorum():
             return f"no majority: rejected {plural(event.waiting, 'waiting message')}"
         case events.Dropped():
@@ -244,6 +249,6 @@ def _sentence(folded: Folded, item: Happening) -> str:
 
 def mood(item: Happening) -> str:
     """Whether it is `good` news, `bad` news or just an `event`."""
-    if isinstance(item, events.Leader | events.PeerUp | events.Restored | events.Heal):
+    if isinstance(item, events.Leader | events.PeerUp | events.Restored | events.Repaired | events.Heal):
         return "good"
     return "event" if item.is_minor or isinstance(item, _NEUTRAL) else "bad"

@@ -1,0 +1,92 @@
+"""Checkers of what nodes say about themselves (rules 99, 104 and 106)."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from node_runtime.core.steps import Asked, Submitted
+from node_runtime.status import health_of
+from tests.simulation.checkers import Checker, Violation
+from tests.simulation.clients import Line
+from tests.simulation.plan import SECOND
+
+TOO_LONG = 5 * SECOND
+
+
+class HealthIsTrue(Checker):
+    """Rule 99: a node that has new messages and says for seconds that it is healthy acknowledges one of them."""
+
+    def __init__(self):
+        self.healthy_for = Counter()  # by node: since the last acknowledgement, while messages were waiting
+        self.looked_at = {}
+
+    def on_ack(self, world, line, session, seq, round_, offset):
+        del self.healthy_for[line.node]
+
+    def on_read(self, world, content, node):
+        if node == 0:  # once for all copies
+            for each in world.nodes:
+                self._look(world, each)
+
+    def _look(self, world, node):
+        if node.core is None or not node.state.intake.count or not health_of(node.state)[0]:
+            del self.healthy_for[node.id]
+            self.looked_at.pop(node.id, None)
+            return
+        world_before, clock_before = self.looked_at.get(node.id, (world.now, node.state.now))
+        self.looked_at[node.id] = world.now, node.state.now
+        self.healthy_for[node.id] += min(world.now - world_before, node.state.now - clock_before)  # clocks jump, nodes pause
+        if self.healthy_for[node.id] > TOO_LONG + node.state.election.slack:
+            raise Violation(self, f"node {node.id} has been healthy for {TOO_LONG} us without acknowledging what waits")
+
+
+class NoFalseAlarm(Checker):
+    """Rule 104: a node reports damage in its journal or its checkpoints only if its disk was harmed."""
+
+    def on_trace(self, world, node, event):
+        is_harmed = node.rot or world.plan.kinds & {"disk_error"} or not world.plan.kinds  # scenarios harm disks themselves
+        if event["event"] == "damage" and event["part"] != "file" and not is_harmed:
+            raise Violation(self, f"node {node.id} reports {event}, and nobody has touched its disk")
+
+
+class EveryRequestIsAnswered(Checker):
+    """Rule 106: whatever a client has sent to a process that still runs gets an answer."""
+
+    def __init__(self):
+        self.messages = {}  # by node: connection, session and number of each
+        self.questions = Counter()
+
+    def on_boot(self, world, node, before):
+        self.messages[node.id] = set()
+        del self.questions[node.id]
+
+    def on_request(self, world, node, request):
+        if isinstance(request, Asked):
+            self.questions[node.id] += 1
+        elif isinstance(request, Submitted) and type(request.client) is Line:
+            self.messages[node.id] |= {(request.client, message.session, message.seq) for message in request.messages}
+
+    def on_ack(self, world, line, session, seq, round_, offset):
+        self.messages[line.node].discard((line, session, seq))
+
+    def on_refused(self, world, line, session, seq, code):
+        self.messages[line.node].discard((line, session, seq))
+
+    def on_told(self, world, line, session, last):
+        self.questions[line.node] -= 1
+
+    def unanswered(self, world):
+        running = [node.id for node in world.nodes if node.core is not None]
+        return [node for node in running if self.messages[node] or self.questions[node] > 0]
+
+    def at_end(self, world):
+        limit = world.now + 2 * TOO_LONG
+        world.run_until(lambda: world.now > limit or not self.unanswered(world))
+        for node in self.unanswered(world):
+            waiting = sorted(key[1:] for key in self.messages[node])
+            raise Violation(self, f"node {node} never answered {waiting} and {self.questions[node]} questions")
+
+
+def health_checkers():
+    """One of each."""
+    return [HealthIsTrue(), NoFalseAlarm(), EveryRequestIsAnswered()]
