@@ -26,6 +26,8 @@ class Problem(NamedTuple):
 def watch_progress(core: CoreState) -> None:
     """Set the next round that has to reach the file in time, once the previous one has."""
     progress = core.progress
+    if core.role.leader is not None:
+        progress.led_at = core.now
     newest = max(core.log.last.index, progress.leader_decided)
     if core.upto.answered >= min(progress.awaited, newest):
         progress.awaited = newest
@@ -36,11 +38,14 @@ def diagnose(core: CoreState) -> Problem | None:
     """Return what keeps this node from having messages written, or None if it is healthy."""
     if core.recovering:
         return Problem(NO_QUORUM, "recovering a damaged journal from the other nodes")
+    stall = _check_progress(core)
+    if stall is not None and stall.code == UNAVAILABLE and _is_changing_leaders(core):
+        return stall
     if isinstance(core.role, Leader):
         problem = _check_leader(core, core.role)
     else:
         problem = _check_membership(core) or _check_follower(core)
-    return problem or _check_progress(core)
+    return problem or stall
 
 
 def explain_timeout(core: CoreState) -> Problem:
@@ -49,6 +54,11 @@ def explain_timeout(core: CoreState) -> Problem:
     if problem is None or problem.code == NO_QUORUM:
         return Problem(NO_QUORUM, "no majority decided this message in time")
     return problem
+
+
+def _is_changing_leaders(core: CoreState) -> bool:
+    """Whether a leader was lost only just now. Leaders that cannot write the file resign, which is no lack of a majority."""
+    return core.role.leader is None and core.now - core.progress.led_at < 4 * core.timing.election_max
 
 
 def _check_leader(core: CoreState, leader: Leader) -> Problem | None:

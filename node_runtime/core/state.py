@@ -341,6 +341,7 @@ class Progress:
     leader_decided: int = 0  # the highest round that any leader has announced as decided
     awaited: int = 0  # the round that has to reach the file next
     awaited_since: int = 0
+    led_at: int = -(1 << 62)  # when it last knew a leader
     unheard_at: int = -(1 << 62)  # when the leader last said that it does not hear this node
     unheard_since: int = 0  # since when it has kept saying so
 

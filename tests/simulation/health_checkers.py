@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from node_runtime.core.reads import LOG_END
 from node_runtime.core.steps import Asked, Submitted
 from node_runtime.status import health_of
 from tests.simulation.checkers import Checker, Violation
@@ -61,7 +62,7 @@ class EveryRequestIsAnswered(Checker):
         del self.questions[node.id]
 
     def on_request(self, world, node, request):
-        if isinstance(request, Asked):
+        if isinstance(request, Asked) and request.session != LOG_END:  # readers check their own answers
             self.questions[node.id] += 1
         elif isinstance(request, Submitted) and type(request.client) is Line:
             self.messages[node.id] |= {(request.client, message.session, message.seq) for message in request.messages}

@@ -295,8 +295,9 @@ def test_rule_109_damaged_rounds_that_the_peers_have_deleted_do_not_stop_compact
     flip_round(node, lost)
     world.until(lambda: node.state.damage)
     node.disk.faults.clear()
+    world.write(20)
     world.until(lambda: max(node.journal.checkpoints.files, default=0) > lost)
-    world.write(40)
+    world.write(20)
     until_repaired(node)
     assert node.starts == 1
     world.end()

@@ -82,8 +82,10 @@ def test_rule_99_no_node_is_healthy_while_none_can_write_the_file(copies):
         fail_writes(world, node)
     send(world.leader)
     codes = check_law(world)
-    assert len(codes) == 3
-    assert "unavailable" in codes.values()
+    assert codes == dict.fromkeys(range(3), "unavailable")
+    for _ in range(50):
+        world.wait(SECOND // 10)
+        assert {diagnose(node.state).code for node in world.nodes} == {"unavailable"}, "also between two leaders"
     for node in world.nodes:
         world.place(node.id)[0].faults.clear()
     world.wait(3 * SECOND)
