@@ -1,49 +1,180 @@
-"""`votesync grade` on real clusters: votesync's own node keeps everything, and each classic mistake is found."""
+"""`votesync grade` on real clusters: correct nodes keep everything, and each classic mistake is named with its cause."""
 
 import json
+import os
 import shlex
+import socket
+import subprocess
+import sys
+from functools import partial
 
 import pytest
 
 from tests.cli import ROOT, votesync
+from tests.ports import free_port
+from votesync_cli.engines.local.ports import Reservations
 
+NODES = ROOT / "tests" / "e2e" / "local" / "graded_nodes"
 NAIVE = shlex.join(["python", f"{ROOT}/examples/nodes/naive.py"])
+TEXT = shlex.join(["python", f"{NODES}/text_node.py"])
 
 
-def graded(directory, *words, code):
-    """What one run says of the promises that it exercised."""
-    lines = votesync(directory, "--json", "grade", *words, code=code).stdout.splitlines()
-    rows = [row for row in map(json.loads, lines) if "scenario" in row and row["grade"] != "not exercised"]
-    return {row["promise"]: row for row in rows}
+def faulty(mistakes=""):
+    return shlex.join(["python", f"{NODES}/faulty_node.py", *mistakes.split()])
+
+
+def graded(directory, node, scenario, *words, code):
+    """Return the grade of each promise in one run, the counterexamples and breaches of the contract, and the last row."""
+    command = ["--json", "grade", *filter(None, [node]), "--scenario", scenario, "--seed", "1", *words]
+    *rows, total = map(json.loads, votesync(directory, *command, code=code).stdout.splitlines())
+    grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
+    stories = {row["promise"]: row["counterexample"] for row in rows if "counterexample" in row}
+    if total["contract"]:
+        stories["contract"] = total["contract"][0]
+    return grades, {name: json.dumps(story).replace('\\"', '"') for name, story in stories.items()}, total
+
+
+def long(*values):
+    return pytest.param(*values, marks=pytest.mark.long)
+
+
+@pytest.mark.parametrize(
+    ("node", "scenario", "promise", "cause"),
+    [
+        (faulty("raises"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
+        long(faulty("python-dict"), "one-client", "answered", "encode it with json.dumps"),
+        long(faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
+        long(faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
+        long(faulty("never-flushes"), "one-client", "answered", "flush the answer"),
+        long(faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
+        long(faulty("returns"), "one-client", "answered", "has to keep running"),
+        long(faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
+        long(faulty("fixed-directory"), "one-client", "answered", "the directory in SHARED_DIR"),
+        long(faulty("writes-nothing"), "one-client", "no-loss", "nothing was written to output.txt"),
+        long(faulty("wrong-body"), "one-client", "order", "Mensagem: client c0 time: 368186 - message: 1"),
+        long(faulty("short-separator"), "one-client", "contract", "56 number signs, not 50"),
+        long(faulty("last-seq-zero"), "one-client", "contract", "last_seq 0, but the file has message 1"),
+        long(faulty("last-seq-in-memory"), "restart", "contract", "last_seq 0, but the file has message"),
+        long(faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
+        long(faulty("exits-later"), "one-client", "answered", "giving up"),
+        long(faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
+        long(faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
+        long(faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
+        long(faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
+        long(faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
+        long(faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+        long(faulty(), "dead-node", "minority", "waiting for the one that has failed"),
+        long(NAIVE, "equal-times", "answered", "waiting for each other"),
+        long(f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
+    ],
+    ids=lambda value: value.rpartition("/")[2][:40],
+)
+def test_a_classic_mistake_is_named_with_its_cause(tmp_path, node, scenario, promise, cause):
+    _, stories, _ = graded(tmp_path, node, scenario, "--timeout", "3", code=1)
+    assert cause in stories.get(promise, ""), stories
+
+
+def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path):
+    done = votesync(
+        tmp_path,
+        "grade",
+        *shlex.split(faulty("no-lock")),
+        "--scenario",
+        "all-at-once",
+        "--seed",
+        "1",
+        "--junit",
+        "grade.xml",
+        code=1,
+    )
+    assert "  1 of 1  all-at-once, seed 1: breaks one-writer\n" in done.stderr
+    assert "its nodes never exchanged a message" in done.stdout.splitlines()[-1]
+    assert '<testcase classname="one-writer" name="all-at-once"' in (tmp_path / "grade.xml").read_text("utf-8")
+    _, timeline, explain, live = (shlex.split(line)[1:] for line in done.stdout.splitlines() if line.startswith("  votesync "))
+    for command in timeline, explain:
+        assert "entered the critical section while node" in votesync(tmp_path, *command).stdout
+    assert [live] == [["live", "--run", run.name] for run in (tmp_path / ".votesync" / "runs").glob("2*")]
 
 
 @pytest.mark.long
-def test_the_own_node_survives_dead_writers(tmp_path):
-    grades = graded(tmp_path, "--scenario", "dead-writer", "--seed", "1", code=0)
-    assert {row["grade"] for row in grades.values()} == {"kept"}
-    assert {"minority", "recovery", "no-loss", "one-writer"} <= set(grades)
-
-
-def test_an_answer_before_the_message_is_written_is_found(tmp_path):
-    grades = graded(tmp_path, NAIVE, "--scenario", "one-client", "--seed", "1", "--junit", "grade.xml", code=1)
-    assert {promise for promise, row in grades.items() if row["grade"] == "broken"} == {"no-loss"}
-    assert {"sent", "answered"} <= {line["kind"] for line in grades["no-loss"]["counterexample"]["lines"]}
-    assert '<testcase classname="no-loss" name="one-client"' in (tmp_path / "grade.xml").read_text("utf-8")
+@pytest.mark.parametrize(
+    ("node", "scenario", "words", "kept"),
+    [
+        (None, "dead-writer", "", "minority recovery no-loss one-writer"),
+        (faulty("needs-five-nodes"), "all-at-once", "--nodes 5", "answered one-writer"),
+        (faulty("sleeps-before-listening"), "one-client", "", "answered"),
+        (faulty("sleeps-after-listening"), "one-client", "", "answered"),
+        (faulty("no-reuseaddr"), "all-at-once", "--repeat 3", "answered one-writer"),
+        (TEXT, "all-at-once", "", "answered no-loss order one-writer"),
+        (f"{TEXT} strict", "any-text", "", "answered no-loss no-invention"),
+    ],
+    ids=lambda value: str(value).rpartition("/")[2][:40],
+)
+def test_a_correct_node_passes(tmp_path, node, scenario, words, kept):
+    grades, _, total = graded(tmp_path, node, scenario, *words.split(), code=0)
+    assert {grades[promise] for promise in kept.split()} == {"kept"}
+    assert total["protocol"] == ("text" if "text_node" in str(node) else "json")
+    assert not (tmp_path / ".votesync").exists()
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("scenario", "promise"), [("equal-times", "answered"), ("dead-node", "minority")])
-def test_a_node_that_waits_for_ever_is_found_though_it_answers_at_once(tmp_path, scenario, promise):
-    grades = graded(tmp_path, NAIVE, "--scenario", scenario, "--seed", "1", code=1)
-    assert grades[promise]["grade"] == "broken"
+def test_a_correct_node_passes_on_a_busy_machine_with_the_shortest_timeout(tmp_path):
+    spin = [
+        sys.executable,
+        "-c",
+        "import sys, threading; threading.Thread(target=sys.stdin.read).start()\nwhile threading.active_count() > 1: pass",
+    ]
+    busy = [subprocess.Popen(spin, stdin=subprocess.PIPE) for _ in range(2 * (os.cpu_count() or 1))]
+    try:
+        node = shlex.join(["python", f"{ROOT}/examples/nodes/ricart_agrawala.py"])
+        grades, _, _ = graded(tmp_path, node, "twins", "--timeout", "1", code=0)
+    finally:
+        for process in busy:
+            process.communicate()
+    assert grades["one-writer"] == grades["no-duplicate"] == "kept"
 
 
-def test_a_command_needs_no_quotes_and_its_runs_are_counted(tmp_path):
-    done = votesync(tmp_path, "grade", *shlex.split(NAIVE), "--scenario", "one-client", "--seed", "1", code=1)
-    assert "  1 of 1  one-client, seed 1: breaks no-loss\n" in done.stderr
-    assert f"`{NAIVE}` keeps " in done.stdout
+@pytest.mark.long
+def test_a_node_is_told_what_keeps_it_from_being_judged(tmp_path):
+    grades, _, total = graded(tmp_path, faulty("only-flock no-time"), "dead-node", code=0)
+    assert grades["minority"] == grades["one-writer"] == "not exercised"
+    assert "only if the Unix time follows" in total["notes"][0]
+    assert "never exchanged a message" in total["notes"][1]
 
 
-@pytest.mark.parametrize(("words", "error"), [(["--scenario", "dead-nod"], "Choose dead-node"), (["'"], "is not a command")])
+@pytest.mark.long
+def test_a_node_of_the_text_protocol_runs_with_clients(tmp_path):
+    run = partial(votesync, tmp_path)
+    try:
+        run("--engine", "local", "up", "-N", "3", "--messages", "3", "--node", TEXT, "--node-protocol", "text")
+        assert "3 of 3 clients finished" in run("wait").stdout
+        assert "is in the critical section" in run("timeline").stdout
+    finally:
+        run("down", code=None)
+
+
+def test_a_port_in_time_wait_is_not_given_to_a_node_that_may_not_reuse_it():
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)) as server, socket.create_connection(("127.0.0.1", port)) as client:
+        server.accept()[0].close()  # the side that closes first keeps the port
+        assert client.recv(1) == b""
+    reservations = Reservations()
+    try:
+        assert not reservations.take("project", port, avoid_time_wait=True)
+        assert reservations.take("project", port)
+    finally:
+        reservations.release()
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["--scenario", "dead-nod"], "Choose dead-node"),
+        (["'"], "is not a command"),
+        (["--nodes", "2"], "from 3 to 16"),
+        (["--repeat", "0"], "from 1 to"),
+        (["--timeout", "0"], "from 1 to"),
+    ],
+)
 def test_what_cannot_be_graded_is_said(tmp_path, words, error):
     assert error in votesync(tmp_path, "grade", *words, code=2).stderr

@@ -39,6 +39,7 @@ def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
         {"op": "status"},
         {"op": "hello", "session": "a"},
         {"op": "append", "session": "a", "seq": 1, "time": 7, "message": "x"},
+        {"op": "hello", "session": "a"},
     ]
     with subprocess.Popen([sys.executable, "my_node.py"], cwd=tmp_path, env=environment) as node:
         try:
@@ -46,10 +47,10 @@ def test_the_first_node_refuses_what_it_does_not_know(tmp_path):
             with socket.create_connection(("127.0.0.1", port), LIMIT) as client, client.makefile("rw") as lines:
                 lines.write("".join(json.dumps(line) + "\n" for line in asked))
                 lines.flush()
-                answers = [json.loads(lines.readline())["ok"] for _ in asked]
+                answers = [json.loads(lines.readline()) for _ in asked]
         finally:
             node.kill()
-    assert answers == [False, True, True]
+    assert [(answer["ok"], answer.get("last_seq")) for answer in answers] == [(False, None), (True, 0), (True, None), (True, 1)]
     assert "client a time: 7 - message: x" in (tmp_path / "output.txt").read_text("utf-8")
 
 
