@@ -31,7 +31,8 @@ PURE = words("""
     votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/live/chronicle votesync_cli/live/guard
 """)
 NOT_PURE = words("""
-    votesync_cli/project/project_files votesync_cli/project/authority votesync_cli/project/journals votesync_cli/project/recovery
+    votesync_cli/project/project_files votesync_cli/project/authority votesync_cli/project/journals
+    votesync_cli/project/recovery
 """)  # among the above, these read and write files
 PLAIN = words("""
     __future__ array bisect collections collections.abc contextlib dataclasses datetime decimal enum errno functools hashlib

@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from tests import cli
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import RunMaker, disordered_story, story, verdict_rows
 from tests.waiting import LIMIT
 from votesync_cli.runs import store
 
@@ -221,3 +221,17 @@ def _read_until(descriptor: int, wanted: bytes) -> bytes:
         if select.select([descriptor], [], [], 0.5)[0]:
             out += os.read(descriptor, 65536)
     return out
+
+
+def test_a_page_that_is_written_window_by_window_has_the_data_of_the_whole_run(tmp_path, monkeypatch):
+    run = disordered_story().keep(tmp_path / "run")
+    (tmp_path / "verdict.jsonl").write_text("".join(json.dumps(row) + "\n" for row in verdict_rows(8)))
+
+    def write_page():
+        cli.votesync(tmp_path, "timeline", "--run", str(run), "--verdict", "verdict.jsonl", "--html", "run.html")
+        return (tmp_path / "run.html").read_text("utf-8")
+
+    at_once = write_page()
+    assert '"violations":[["order"' in at_once
+    monkeypatch.setattr("votesync_cli.votes.log_index.WINDOW_ROUNDS", 2)
+    assert write_page() == at_once

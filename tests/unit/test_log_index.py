@@ -9,6 +9,8 @@ from votesync_cli.insight.explain import build_explanation
 from votesync_cli.insight.lookup import explain_line, explain_message
 from votesync_cli.insight.report.scan import scan_rounds
 from votesync_cli.insight.timeline.diagram import DiagramScope, draw_timeline, whole_bands
+from votesync_cli.insight.timeline.long_page import LongPage
+from votesync_cli.insight.timeline.page import describe_run, entries, run_data
 from votesync_cli.votes.blocks import rounds_in
 from votesync_cli.votes.log_index import VoteLogIndex
 
@@ -94,3 +96,14 @@ def test_a_damaged_round_number_is_not_counted_up_to():
     maker.burst(3)
     maker.logs[0][-1]["round"] = 10**17
     assert len(maker.index_votes().split_rounds()) == 2
+
+
+def test_the_page_of_a_long_run_is_the_same_window_by_window(maker, whole):
+    index = maker.index_votes()
+    long_page = LongPage(index.read_outline(), index.rounds, rounds_in(maker.lines()))
+    rows = [row for window in windows_of(index, 92) for row in long_page.add_window(window)]
+    numbers = whole.rounds_by_offset
+    lines = {numbers[found.start]: entries(found) for found in rounds_in(maker.lines()) if found.start in numbers}
+    expected = run_data(draw_timeline(whole), "title", (), lines, whole.events)
+    assert rows == expected.pop("rounds")
+    assert describe_run(long_page.picture, "title", (), long_page.finish()) == expected

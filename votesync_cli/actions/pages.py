@@ -9,7 +9,8 @@ from typing import Any
 from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.timeline.custom import OVERLAP_RULE, draw_custom_run
 from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline, draw_timeline
-from votesync_cli.insight.timeline.page import PARTS, assembled, entries, run_data
+from votesync_cli.insight.timeline.long_page import LongPage
+from votesync_cli.insight.timeline.page import PARTS, assembled, describe_run, encode_data, entries, run_data
 from votesync_cli.insight.timeline.verdict import mark
 from votesync_cli.progress import say, track
 from votesync_cli.project import project_files
@@ -23,17 +24,48 @@ from votesync_cli.votes.recording import Recording, add_histories
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
-def votes_to_draw(case: Case) -> Recording:
-    """The recording of a case. Raises: Inconclusive if it has no votes."""
-    index = case.index_votes()
+def votes_to_draw(case: Case, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
+    """Decode some rounds of a case, and the clients' histories if they are wanted. Raises: Inconclusive if it has no votes."""
     if (custom := read_custom_run(case, index)) is not None:
         return custom
-    recording = index.read_rounds(index.rounds)
-    add_histories(recording, case.history_lines())
+    recording = index.read_rounds(rounds)
     if not recording.events:
         hint = "Name a recorded run (--run latest) or log files (--votes), or start a cluster with `votesync up`."
         raise Inconclusive("There are no vote logs.", hint)
+    if with_messages:
+        add_histories(recording, case.history_lines())
     return recording
+
+
+def has_violations(verdict: VerdictRows) -> bool:
+    """Return whether a verdict has something to mark in a diagram, which may take the clients' histories."""
+    return any(row.get("status") == "FAIL" for row in verdict)
+
+
+def whole_run_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+    """Return the pieces of the interactive page for all rounds of a case. Raises: Inconclusive if it has no votes."""
+    if len(index.split_rounds()) > 1:
+        return _write_long_page(case, index, verdict)
+    recording = votes_to_draw(case, index, index.rounds, with_messages=has_violations(verdict))
+    return iter([run_page(case, recording, verdict, diagram_of(case, recording, verdict))])
+
+
+def _write_long_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+    """Yield the page while the rounds are read. Its data begins with their rows, since the rest is known only at the end."""
+    placeholder = {"data": "follows"}
+    head, _, tail = page_with(placeholder).partition(encode_data(placeholder))
+    outline = index.read_outline()
+    long_page = LongPage(outline, index.rounds, rounds_in(case.lines()))
+    yield head + '{"rounds":['
+    separator = ""
+    for window in read_windows(index):
+        if rows := long_page.add_window(window):
+            yield separator + encode_data(rows)[1:-1]
+            separator = ","
+    if has_violations(verdict):
+        add_histories(outline, case.history_lines())
+        mark(long_page.picture, outline, verdict, case.lines(), long_page.rounds_by_offset)
+    yield "]," + encode_data(describe_run(long_page.picture, case.title, verdict, long_page.finish()))[1:] + tail
 
 
 def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
@@ -66,5 +98,5 @@ def page_with(data: Mapping[str, Any]) -> str:
 
 def save_page(path: Path, parts: Iterable[str]) -> None:
     """Write a file, and say so."""
-    project_files.write_file(path, "".join(parts))
+    project_files.write_parts(path, parts)
     say(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -8,18 +8,21 @@ from typing import Annotated, Any
 
 import typer
 
-from votesync_cli.actions.pages import diagram_of, run_page, save_page, votes_to_draw
+from votesync_cli.actions.pages import diagram_of, has_violations, run_page, save_page, votes_to_draw, whole_run_page
 from votesync_cli.common import Common
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline
+from votesync_cli.insight.lookup import describe_coverage
+from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline
 from votesync_cli.insight.timeline.shiviz import shiviz as as_shiviz
 from votesync_cli.insight.timeline.svg import svg as as_svg
 from votesync_cli.insight.timeline.verdict import read_verdict
 from votesync_cli.progress import say
 from votesync_cli.runs.case import Overrides, open_case
 from votesync_cli.runs.locate import find_subject
+from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording
+from votesync_cli.votes.rounds import MOST_LOST
 
 MANY = 300  # rounds above which one flat picture is hard to read
 
@@ -55,13 +58,21 @@ def timeline(
       votesync timeline -n 5               the last five rounds
       votesync timeline --html run.html    a page to zoom and filter
     """
+    if rounds is not None and last is not None:
+        raise UsageError("--rounds and --last cannot be combined.", "Use one of them.")
+    choice = _parse_rounds(rounds)._replace(clients=clients, newest=last)
     overrides = Overrides(history, votes).checked()
     with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
-        recording = votes_to_draw(case)
-    rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
-    choice = _choice(recording, rounds, last, clients=clients)._replace(newest=last)
+        index = case.index_votes()
+        rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
+        if html is not None and svg is None and shiviz is None and choice == EVERYTHING:
+            save_page(html, whole_run_page(case, index, rows))
+            return 0
+        recording = votes_to_draw(case, index, _select_rounds(index, choice), with_messages=clients or has_violations(rows))
+    if last is not None:
+        choice = _limit_to_last(choice, recording, last)
     if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
-        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _spoken_of(recording))
+        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
     picture = diagram_of(case, recording, rows, choice)
     if svg is None and html is None and shiviz is None:
         return _shown(picture, common)
@@ -80,19 +91,41 @@ def _write_svg(path: Path, picture: Timeline, title: str) -> None:
         say(f"The SVG has {len(picture.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which suits many.")
 
 
-def _choice(recording: Recording, rounds: str | None, last: int | None, *, clients: bool) -> DiagramScope:
-    """The rounds to draw.
+def _select_rounds(index: VoteLogIndex, choice: DiagramScope) -> range:
+    """Return the rounds that have to be decoded to draw a choice."""
+    if choice.newest is not None:  # some numbers belong to empty rounds, or to votes whose proposals were not read any more
+        count = 2 * choice.newest + MOST_LOST
+        while count < len(index.rounds) and len(_list_proposed(index.read_rounds(index.rounds[-count:]))) < choice.newest:
+            count *= 4
+        return index.rounds[-count:]
+    first = index.rounds.start if choice.first is None else choice.first
+    stop = index.rounds.stop if choice.last is None else choice.last + 1
+    return range(first, stop)
+
+
+def _list_proposed(recording: Recording) -> list[int]:
+    """Return the rounds whose proposals are in the logs, in order."""
+    traces = recording.traces.values()
+    return sorted(trace.round for trace in traces if any(proposal.ballot for proposal in trace.proposals.values()))
+
+
+def _limit_to_last(choice: DiagramScope, recording: Recording, count: int) -> DiagramScope:
+    """Choose the last proposed rounds. While a cluster runs, logs that were read later may have votes on newer ones."""
+    proposed = _list_proposed(recording)
+    if len(proposed) >= count:
+        choice = choice._replace(first=proposed[-count])
+    if proposed and proposed[-1] < max(recording.traces):
+        choice = choice._replace(last=proposed[-1])
+    return choice
+
+
+def _parse_rounds(rounds: str | None) -> DiagramScope:
+    """Parse the value of --rounds.
 
     Raises: UsageError.
     """
-    if rounds is not None and last is not None:
-        raise UsageError("--rounds and --last cannot be combined.", "Use one of them.")
-    if last is not None:  # while the cluster runs, logs that were read later may tell of votes on newer rounds
-        proposed = sorted(index for index, trace in recording.traces.items() if any(p.ballot for p in trace.proposals.values()))
-        is_behind = bool(proposed) and proposed[-1] < max(recording.traces)
-        return DiagramScope(proposed[-last] if len(proposed) >= last else None, proposed[-1] if is_behind else None, clients)
     if rounds is None:
-        return DiagramScope(None, None, clients)
+        return EVERYTHING
     match = re.fullmatch(r"(\d{1,15})?(\.\.|-)?(\d{1,15})?", rounds)
     if match is None or (match[1] is None and match[3] is None):
         raise UsageError(f"--rounds cannot be {rounds!r}.", "For example: --rounds 10..20")
@@ -100,16 +133,17 @@ def _choice(recording: Recording, rounds: str | None, last: int | None, *, clien
     upto = int(match[3]) if match[3] else first if match[2] is None else None
     if first is not None and upto is not None:
         first, upto = sorted((first, upto))
-    return DiagramScope(first, upto, clients)
+    return DiagramScope(first, upto)
 
 
 def _round_numbers(recording: Recording) -> list[int]:
     return list(recording.traces if recording.custom is None else recording.rounds_by_offset.values())
 
 
-def _spoken_of(recording: Recording) -> str:
-    numbers = _round_numbers(recording)
-    return f"They cover rounds {min(numbers)} to {max(numbers)}." if numbers else "They contain no rounds."
+def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
+    if recording.custom is not None and (numbers := _round_numbers(recording)):
+        return f"They cover rounds {min(numbers)} to {max(numbers)}."
+    return describe_coverage(index)
 
 
 def _verdict(path: Path) -> list[dict[str, Any]]:

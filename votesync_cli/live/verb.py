@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import typer
 from starlette.types import ASGIApp
 
-from votesync_cli.actions.pages import diagram_of, page_with, run_page, votes_to_draw
+from votesync_cli.actions.pages import page_with, whole_run_page
 from votesync_cli.commands.up import up
 from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
@@ -107,8 +107,7 @@ def _list_host_names(guests: str | None) -> frozenset[str]:
 def recorded_page(common: Common, run: Path) -> str:
     """The page of a recorded run. Raises: VotesyncError."""
     with open_case(common, find_subject(common, run)) as case:
-        recording, verdict = votes_to_draw(case), case.saved_verdict()
-    return run_page(case, recording, verdict, diagram_of(case, recording, verdict))
+        return "".join(whole_run_page(case, case.index_votes(), case.saved_verdict()))
 
 
 def _announce(common: Common, own: str, guests: str | None, *, opened: bool) -> None:

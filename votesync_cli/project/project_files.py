@@ -6,7 +6,7 @@ import contextlib
 import itertools
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from node_runtime import platform
@@ -121,8 +121,13 @@ def write_file(path: Path, text: str) -> None:
 
     Raises: EnvironmentFault.
     """
-    with replacing(path) as draft:
-        draft.write_text(text, encoding="utf-8", newline="\n")
+    write_parts(path, [text])
+
+
+def write_parts(path: Path, parts: Iterable[str]) -> None:
+    """Write a file atomically from pieces of text, as they come. Raises: EnvironmentFault."""
+    with replacing(path) as draft, draft.open("w", encoding="utf-8", newline="\n") as file:
+        file.writelines(parts)
 
 
 @contextlib.contextmanager

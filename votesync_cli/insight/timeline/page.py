@@ -70,12 +70,16 @@ def run_data(
     if events is None:
         events = (mark.event for mark in picture.marks if mark.event is not None)
     history = _replay(picture, events, {row[0] for row in rows})
+    return {"rounds": rows, **describe_run(picture, title, verdict, history)}
+
+
+def describe_run(picture: Timeline, title: str, verdict: Sequence[Mapping[str, Any]], history: StateHistory) -> dict[str, Any]:
+    """Return all that the page needs except its `rounds`."""
     return {
         "title": title,
         **pick(picture, "lanes", "nodes", "began", "end", "notes"),
         "proof": proof(verdict) or UNJUDGED,
         "kinds": list(ARROWS),
-        "rounds": rows,
         "states": history.take().to_json(),
         "between": between(picture, history),
         "violations": [[v.rule, v.start, v.end - v.start, v.round, v.text] for v in picture.violations],
@@ -86,14 +90,14 @@ def _replay(picture: Timeline, events: Iterable[Event], shown_rounds: Container[
     """Return the history of the cluster's state up to the end of a picture."""
     history = StateHistory(picture.zero, shown_rounds=shown_rounds)
     end = picture.zero + picture.end
-    changes = sorted(_find_process_changes(picture), key=_time_of)
+    changes = sorted(find_process_changes(picture), key=_time_of)
     items: Iterable[Event | ProcessChange] = heapq.merge(events, changes, key=_time_of)
     for item in takewhile(lambda item: item.t <= end, items):
         history.add(item)
     return history
 
 
-def _find_process_changes(picture: Timeline) -> Iterator[ProcessChange]:
+def find_process_changes(picture: Timeline) -> Iterator[ProcessChange]:
     """Return what is known in hindsight: a node was frozen by hand, or it must have been down because it started again."""
     for silent, band in zip(picture.bands, noticed_bands(picture), strict=True):
         node = int(picture.lanes[band.lane].removeprefix("node "))
@@ -195,15 +199,19 @@ def proof(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
 UNJUDGED = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
 
 
+def encode_data(data: object) -> str:
+    """Return JSON for a script element, which no text in it can end."""
+    return json.dumps(data, ensure_ascii=False, separators=(",", ":")).replace("<", "\\u003c")
+
+
 def assembled(parts: Mapping[str, str], data: Mapping[str, Any]) -> tuple[str, str]:
     """The page as one file, and its content policy, which lets nothing run but what is in it."""
     script = "\n".join(text for name, text in parts.items() if name.endswith(".js"))
-    text = json.dumps(data, ensure_ascii=False, separators=(",", ":")).replace("<", "\\u003c")  # no text can end the script
     policy = (
         f"default-src 'none'; script-src '{policy_digest(script)}'; style-src '{policy_digest(parts['page.css'])}'; "
         "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'"
     )
-    inserted = {"STYLE": parts["page.css"], "SCRIPT": script, "DATA": text, "POLICY": policy}
+    inserted = {"STYLE": parts["page.css"], "SCRIPT": script, "DATA": encode_data(data), "POLICY": policy}
     return re.sub(r"/\*(STYLE|SCRIPT|DATA|POLICY)\*/", lambda match: inserted[match[1]], parts["page.html"]), policy
 
 

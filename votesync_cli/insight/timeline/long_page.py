@@ -1,0 +1,105 @@
+"""Produces the page's data for a long run piece by piece, from one window of rounds at a time. Pure.
+
+The result is what `page.run_data` gives for the whole run, without ever holding all of its events.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import Any
+
+from votesync_cli.insight.timeline import page
+from votesync_cli.insight.timeline.diagram import Timeline, draw_timeline, live_picture
+from votesync_cli.insight.timeline.history import ProcessChange, StateHistory
+from votesync_cli.votes.blocks import FileRound
+from votesync_cli.votes.events import AboutRound, Event, Leader
+from votesync_cli.votes.recording import Recording
+from votesync_cli.votes.rounds import MOST_LOST
+from votesync_cli.votes.text import round_numbers
+
+_time_of = attrgetter("t")
+
+
+class LongPage:
+    """Takes the windows of a run in the order of their rounds. `picture` has the times of the rounds, but not their events."""
+
+    def __init__(self, outline: Recording, rounds: range, file_rounds: Iterator[FileRound]) -> None:
+        self.picture: Timeline = draw_timeline(outline)
+        self.rounds_by_offset: dict[int, int] = {}
+        self._end = outline.events[-1].t
+        empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in outline.events)  # not logged
+        step = next(step for step in round_numbers() if len(rounds) - empty_rounds <= step * page.MOST_ROUNDS)
+        self._shown_rounds = range(rounds.start, rounds.stop, step)
+        self._file_rounds = file_rounds
+        # A proposal that was replaced may lie further in the file than the next window's first rounds.
+        self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MOST_LOST)
+        self._replayed_until = -math.inf
+        self._history = StateHistory(self.picture.zero, shown_rounds=self._shown_rounds)
+        self._process_changes = deque(sorted(page.find_process_changes(self.picture), key=_time_of))
+        self._waiting_events: list[Event] = [event for event in outline.events if not isinstance(event, AboutRound)]
+
+    def add_window(self, window: Recording) -> list[list[Any]]:
+        """Take the next window, and return the page's rows for its rounds."""
+        if not window.traces:
+            return []
+        self._replay_until_window(window)
+        offsets = {offset: number for offset, number in window.rounds_by_offset.items() if number in window.traces}
+        self.rounds_by_offset |= offsets
+        drawn = live_picture(window, window.traces, self.picture.zero, self._end)
+        self.picture.rounds += drawn.rounds
+        if drawn.marks and drawn.marks[-1].t > self.picture.end:
+            self.picture.marks.append(drawn.marks[-1])  # so that the picture ends where the run does
+        return [row for row in page.round_rows(drawn, self._read_messages(offsets)) if row[0] in self._shown_rounds]
+
+    def finish(self) -> StateHistory:
+        """Return the history of the cluster's state, after the last window."""
+        self._replay(math.inf)
+        return self._history
+
+    def _replay_until_window(self, window: Recording) -> None:
+        """Replay what came before a window, and keep its own events waiting.
+
+        A node that catches up votes on old rounds long after their time, so events may wait for several windows. Events
+        between the rounds are taken from the window again, which has them in their order among the events of its rounds.
+        """
+        start = min(event.t for event in window.events if isinstance(event, AboutRound) and event.round in window.traces)
+        self._replay(start)
+        earlier = [event for event in self._waiting_events if isinstance(event, AboutRound)]
+        own = [
+            event
+            for event in window.events
+            if (event.round in window.traces if isinstance(event, AboutRound) else event.t >= self._replayed_until)
+        ]
+        self._waiting_events = list(heapq.merge(earlier, own, key=_time_of))
+
+    def _replay(self, until: float) -> None:
+        self._replayed_until = max(self._replayed_until, until)
+        count = bisect_left(self._waiting_events, self._replayed_until, key=_time_of)
+        changes = []
+        while self._process_changes and self._process_changes[0].t < until:
+            changes.append(self._process_changes.popleft())
+        items: Iterable[Event | ProcessChange] = heapq.merge(self._waiting_events[:count], changes, key=_time_of)
+        for item in items:
+            self._history.add(item)
+        del self._waiting_events[:count]
+
+    def _read_messages(self, offsets: dict[int, int]) -> dict[int, list[page.ShownMessage]]:
+        """Read the file up to the last of these offsets, and return the first messages of the rounds that begin at them."""
+        if not offsets:
+            return {}
+        recent = self._recent_messages
+        messages = {offsets[start]: shown for start, shown in recent if start in offsets}
+        last_offset = max(offsets)
+        while not recent or recent[-1][0] < last_offset:
+            found = next(self._file_rounds, None)
+            if found is None:
+                break
+            recent.append((found.start, page.entries(found)))
+            if found.start in offsets:
+                messages[offsets[found.start]] = recent[-1][1]
+        return messages
