@@ -25,7 +25,7 @@ MAX_UNREAD = 1024 * 1024  # bytes of replies that a client may leave unread
 MAX_LINGER = 1024 * 1024  # bytes that a client who was refused may still send before it is cut off
 LINGER_S = 2.0
 _CHOKED_AT = 256 * 1024  # bytes of unread replies
-_READER_SOCKET_BUFFER = 256 * 1024  # left alone, the kernel would keep megabytes for each slow reader
+_READER_SOCKET_BUFFER = 64 * 1024  # left alone, the kernel would keep megabytes for each slow reader
 _SECOND = 2  # periods of the gateway
 _FRAGMENT = 512  # bytes; a smaller read that completes no request counts as overhead
 

@@ -219,7 +219,7 @@ class Readers:
         if stream.connection not in self.streams:  # sending found it closed
             return
         if stream.connection.unread():
-            self._stall(stream)
+            self._stall(stream, len(reply.encode()))  # asyncio may keep all of a reply until its last byte has left
         elif stream.offset < limit:
             self._ready[stream] = None
         else:
@@ -254,10 +254,10 @@ class Readers:
             raise _unreadable(start)
         return data
 
-    def _stall(self, stream: ReadStream) -> None:
+    def _stall(self, stream: ReadStream, size: int) -> None:
         """Wait for a reader that is slow. If together they hold too much, the one that stalled first is disconnected."""
-        self._stalled[stream] = stream.connection.unread()
-        self._stalled_bytes += self._stalled[stream]
+        self._stalled[stream] = size
+        self._stalled_bytes += size
         while self._stalled_bytes > READERS:
             slowest = next(iter(self._stalled)).connection
             self.discard(slowest)

@@ -154,9 +154,21 @@ sys.exit(verbs._run(verb, Common(), {}))
 """
 
 
-def test_json_into_head_ends_even_without_new_lines():
+PLAIN_FOLLOWER = FOLLOWER.replace(
+    "def verb(common):\n",
+    """def verb(common):
+    from votesync_cli.views.follow import while_output_is_open
+    for number, line in enumerate(while_output_is_open(lines())):
+        if number == 0:
+            print(line.line, flush=True)
+""",
+)
+
+
+@pytest.mark.parametrize("program", [FOLLOWER, PLAIN_FOLLOWER], ids=["votes", "output of other nodes"])
+def test_json_into_head_ends_even_without_new_lines(program):
     with subprocess.Popen(
-        [sys.executable, "-c", FOLLOWER], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=ROOT, text=True
+        [sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=ROOT, text=True
     ) as process:
         first = json.loads(process.stdout.readline())
         assert first["event"] == "start"

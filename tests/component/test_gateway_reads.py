@@ -3,6 +3,7 @@
 import asyncio
 import json
 import socket
+import time
 
 import pytest
 
@@ -160,6 +161,21 @@ async def test_the_reader_that_stalled_first_is_disconnected_when_they_hold_too_
         client.send()
         await eventually(lambda: "slow_reader" in node.refused)
         assert not node.gateway.readers.streams
+
+
+async def test_readers_pause_between_their_turns_while_messages_wait(monkeypatch):
+    """A busy machine only makes the pauses longer."""
+    monkeypatch.setattr(readers, "_SLICE_TICKS", 1)  # one chunk in each turn
+    async with OneNode() as node, Client(node) as writer, Client(node) as client:
+        node.write(*["x" * MAX_MESSAGE] * 50)
+        node.is_deciding = False
+        writer.send(**APPEND)
+        await eventually(node.waiting)
+        began = time.monotonic()
+        client.send()
+        chunks, _ = await client.receive_chunks()
+        assert len(chunks) == 50
+        assert time.monotonic() - began >= 49 * 0.004
 
 
 async def test_readers_leave_room_for_writers(monkeypatch):

@@ -169,6 +169,31 @@ def test_readers_are_told_when_the_log_was_replaced(make_cluster, tmp_path, how)
         assert texts(log.read(after=kept)) == ["new", "newer"]
 
 
+@pytest.mark.long
+def test_after_a_recovery_only_the_reader_that_saw_a_lost_message_is_stopped(make_cluster):
+    cluster = make_cluster("recovered", 3)
+    cluster.up("--clients", "0", "--copies")
+    with votesync.open(cluster.directory, timeout=LIMIT) as log:
+        log.append("survives")
+        until(lambda: cluster.has_caught_up(0) and cluster.status(0)["written"], "node 0 has the message")
+        cluster.kill(0)
+        log.append("lost")
+    ahead = log.read(follow=True)
+    survivor, lost = itertools.islice(ahead, 2)
+    assert lost.text == "lost"
+    behind = log.read(follow=True, after=survivor)
+    cluster.kill(1, 2)
+    for node in (1, 2):
+        shutil.rmtree(cluster.directory / ".votesync" / "data" / f"cluster_sync_{node + 1}")
+        shutil.rmtree(cluster.directory / "shared_data" / f"node_{node}")
+    cluster.cli("recover", "--yes")
+    cluster.up()
+    cluster.cli("send", "next")
+    assert next(behind).text == "next"
+    with pytest.raises(votesync.LogReplaced):
+        next(ahead)
+
+
 class History:
     """What writers and readers have learned, in real time."""
 

@@ -1,0 +1,122 @@
+"""`python -m benchmarks.readers`: what reading costs, and how much readers slow a writer down.
+
+The readers next to the writer are sockets that throw their replies away, as if they were on other machines: parsing them here
+would measure how the processors are shared, and not the nodes.
+"""
+
+import argparse
+import contextlib
+import json
+import multiprocessing
+import selectors
+import socket
+import statistics
+import sys
+import time
+
+import psutil
+
+import votesync
+from votesync_cli import Cluster
+
+TEXT = "x" * 64
+STORED = 200_000
+LOADS = {  # name: how many connections, and whether they follow the end or read everything again and again
+    "no reader": (0, False),
+    "1 reader that follows": (1, True),
+    "100 readers that follow": (100, True),
+    "3 readers of the whole log": (3, False),
+}
+
+
+def discard_replies(addresses, count, request, is_ready):
+    """Keep `count` reads going, spread over the nodes, until the process is ended."""
+    line = json.dumps(request).encode() + b"\n"
+    selector = selectors.DefaultSelector()
+    for number in range(count):
+        host, _, port = addresses[number % len(addresses)].rpartition(":")
+        connection = socket.create_connection((host, int(port)))
+        connection.sendall(line)
+        selector.register(connection, selectors.EVENT_READ)
+    is_ready.set()
+    while True:
+        for key, _ in selector.select():
+            data = key.fileobj.recv(1 << 20)
+            if not data or b'{"ok":false' in data[-300:]:
+                raise SystemExit(f"a read has failed: {data[-300:]!r}")
+            if not request["follow"] and b'"end":' in data[-30:]:
+                key.fileobj.sendall(line)
+
+
+@contextlib.contextmanager
+def readers(addresses, count, request):
+    """Run readers in another process for the time of a `with` block."""
+    is_ready = multiprocessing.Event()
+    process = multiprocessing.Process(target=discard_replies, args=(addresses, count, request, is_ready))
+    process.start()
+    try:
+        if not is_ready.wait(60):
+            raise RuntimeError("the readers have not started")
+        yield
+        if not process.is_alive():
+            raise RuntimeError("the readers have ended early")
+    finally:
+        process.terminate()
+        process.join()
+
+
+def measure_appends(log, seconds):
+    """Return how many messages a second one writer appends, one at a time."""
+    count = 0
+    began = time.perf_counter()
+    while time.perf_counter() - began < seconds:
+        log.append(TEXT)
+        count += 1
+    return count / (time.perf_counter() - began)
+
+
+def measure_reading(log, nodes):
+    """Print the rate of one `read()`, and the processor time for each entry."""
+    began = time.perf_counter()
+    own = time.process_time()
+    theirs = processor_time(nodes)
+    count = sum(1 for _ in log.read())
+    rate = count / (time.perf_counter() - began)
+    own_us = (time.process_time() - own) / count * 1e6
+    their_us = (processor_time(nodes) - theirs) / count * 1e6
+    sys.stdout.write(
+        f"read(): {rate:,.0f} entries a second, each {own_us:.2f} µs in the reader and {their_us:.2f} µs in the nodes\n"
+    )
+
+
+def processor_time(processes):
+    """Return the seconds that these processes have computed."""
+    return sum(sum(process.cpu_times()[:2]) for process in processes)
+
+
+def main():
+    """Measure on three local nodes."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=float, default=2.0, help="of each run")
+    parser.add_argument("--runs", type=int, default=5)
+    options = parser.parse_args()
+    with Cluster(3) as cluster:
+        addresses = list(cluster.addresses.values())
+        with votesync.open(",".join(addresses)) as log:
+            for _ in range(STORED // 1000):
+                log.append_all([TEXT] * 1000)
+            measure_reading(log, [psutil.Process(status["pid"]) for status in cluster.status() if "pid" in status])
+            rates = {name: [] for name in LOADS}
+            for _ in range(options.runs):
+                for name, (count, follow) in LOADS.items():
+                    request = {"op": "read", "follow": follow, "offset": log.append(TEXT).offset if follow else 0}
+                    with readers(addresses, count, request):
+                        rates[name].append(measure_appends(log, options.seconds))
+    alone = statistics.median(rates["no reader"])
+    for name, measured in rates.items():
+        rate = statistics.median(measured)
+        sys.stdout.write(f"one writer, {name}: {rate:,.0f} appends a second ({rate / alone:.0%})\n")
+
+
+if __name__ == "__main__":
+    main()
