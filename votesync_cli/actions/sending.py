@@ -39,13 +39,10 @@ Route = Callable[[LineBatch], Replies]
 
 def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
     """Send from this machine, with what a file of `votesync access` says."""
-    from node_runtime.client import credentials  # here, since most lines are sent next to a node
-    from node_runtime.client.send import Order, send_now
+    from node_runtime.client.send import Order, send_now  # here, since most lines are sent next to a node
+    from votesync_cli.actions.access_file import load_access
 
-    try:
-        access = credentials.read_access(str(file))
-    except credentials.AccessError as error:
-        raise UsageError(f"{str(error)[:1].upper()}{str(error)[1:]}.", "Create one with `votesync access > FILE`.") from None
+    access = load_access(file)
     nodes = sorted(access.nodes, key=lambda entry: str(entry[0]) != node)
     if node is not None and str(nodes[0][0]) != node:
         raise UsageError(f"{file} does not list node {node}.", f"Nodes: {', '.join(str(entry) for entry, _ in access.nodes)}.")

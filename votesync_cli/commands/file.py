@@ -19,7 +19,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_elsewhere, joined, open_engine, read_project
 from votesync_cli.engines.polling import POLL
-from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, UsageError, VotesyncError
+from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
 from votesync_cli.flags import point_in_time
 from votesync_cli.jsonlines import pick
 from votesync_cli.progress import say
@@ -120,16 +120,12 @@ def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
 
 def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
-    from node_runtime.client.credentials import AccessError, read_access
     from node_runtime.client.places import ClusterPlace, Locator
     from node_runtime.client.read_blocking import read_chunks
+    from votesync_cli.actions.access_file import load_access
 
     locator = Locator(access)
-    try:
-        locator.known = ClusterPlace(read_access(str(access)))
-    except AccessError as error:
-        problem = str(error)
-        raise UsageError(f"{problem[:1].upper()}{problem[1:]}.", "Create one with `votesync access > FILE`.") from None
+    locator.known = ClusterPlace(load_access(access))
     try:
         yield from read_chunks(locator, cursor, follow=follow, timeout=NETWORK_TIMEOUT_S)
     except TimeoutError as error:
