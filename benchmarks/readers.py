@@ -14,9 +14,8 @@ import statistics
 import sys
 import time
 
-import psutil
-
 import votesync
+from benchmarks.procs import cpu_of
 from votesync_cli import Cluster
 
 TEXT = "x" * 64
@@ -75,23 +74,18 @@ def measure_appends(log, seconds):
     return count / (time.perf_counter() - began)
 
 
-def measure_reading(log, nodes):
+def measure_reading(log, pids):
     """Print the rate of one `read()`, and the processor time for each entry."""
     began = time.perf_counter()
     own = time.process_time()
-    theirs = processor_time(nodes)
+    theirs = sum(map(cpu_of, pids))
     count = sum(1 for _ in log.read())
     rate = count / (time.perf_counter() - began)
     own_us = (time.process_time() - own) / count * 1e6
-    their_us = (processor_time(nodes) - theirs) / count * 1e6
+    their_us = (sum(map(cpu_of, pids)) - theirs) / count * 1e6
     sys.stdout.write(
         f"read(): {rate:,.0f} entries a second, each {own_us:.2f} µs in the reader and {their_us:.2f} µs in the nodes\n"
     )
-
-
-def processor_time(processes):
-    """Return the seconds that these processes have computed."""
-    return sum(sum(process.cpu_times()[:2]) for process in processes)
 
 
 def main():
@@ -105,7 +99,7 @@ def main():
         with votesync.open(",".join(addresses)) as log:
             for _ in range(STORED // 1000):
                 log.append_all([TEXT] * 1000)
-            measure_reading(log, [psutil.Process(status["pid"]) for status in cluster.status() if "pid" in status])
+            measure_reading(log, [status["pid"] for status in cluster.status() if "pid" in status])
             rates = {name: [] for name in LOADS}
             for _ in range(options.runs):
                 for name, (count, follow) in LOADS.items():

@@ -25,7 +25,6 @@ MAX_REPLY = 256 * 1024  # bytes of a line from a node
 PATIENCE_S = 3.0  # silence after which a node is given up; nodes speak to following readers every second
 LOCAL_PATIENCE_S = 1.0  # how long nodes are tried if the file is on this machine
 POLL_S = 0.05  # between two looks at a local file that is followed
-WARN_AFTER_S = 5.0
 _MAX_PATIENCE_S = 30.0
 _LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
 _LOCAL_AFTER_REFUSAL_S = 60.0
@@ -191,6 +190,7 @@ class Read:
             else:
                 return []
             yield Disconnect()
+            yield Deliver(b"")
             self._next_node += 1
             if self._waited() >= (LOCAL_PATIENCE_S if self._can_use_file(place) else self._time_limit()):
                 break
@@ -320,14 +320,13 @@ class Read:
         reason = next((failure for failure in failures if failure.cause is Cause.UNAVAILABLE), failures[0])
         if self._waited() >= self._time_limit():
             raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
-        if self._follow and not self._has_warned and self._waited() >= min(WARN_AFTER_S, self._timeout):
+        if self._follow and not self._has_warned and self._waited() >= min(PATIENCE_S, self._timeout):
             self._has_warned = True
             logger.warning("votesync: no node serves the read (%s); still trying", reason)
         if any(failure.cause is Cause.SILENT for failure in failures):  # links may be slow, as in `live`
             self._patience = min(2 * self._patience, _MAX_PATIENCE_S)
         pause = _PAUSES_S[min(self._failed_passes, len(_PAUSES_S) - 1)]
         self._failed_passes += 1
-        yield Deliver(b"")
         yield Sleep(max(0.0, min(pause, self._time_limit() - self._waited())))
 
 

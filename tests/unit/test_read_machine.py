@@ -143,7 +143,7 @@ def test_the_time_that_the_caller_takes_does_not_count():
     log = log_of(*"abc")
     world = World(serves(log, lines=1, then=DOWN), DOWN, serves(log))
     data = b""
-    for chunk in world.chunks(Cursor(), timeout=1):
+    for chunk in filter(None, world.chunks(Cursor(), timeout=1)):
         world.now += 100
         data += chunk
     assert data == log
@@ -198,7 +198,7 @@ def test_a_local_file_that_lost_its_end_is_not_taken_for_another_log():
 def test_with_older_nodes_a_file_that_stays_short_was_replaced_and_one_that_is_repaired_was_not():
     world = World(refuses("bad_request"), file=log_of("a", "b"))
     chunks = world.chunks(Cursor(), follow=True)
-    assert next(chunks) == world.file
+    assert world.run_for(1, chunks) == world.file
     world.file = b""
     assert world.run_for(2, chunks) == b""
     world.file = log_of("a", "b", "c")
