@@ -30,7 +30,7 @@ def test_with_tls_everything_works_as_without_it_and_wrong_tokens_and_plain_conn
     until(lambda: "does not speak TLS" in cluster.cli("tail", "--no-follow", "--json").stdout, "the refusal is in the vote log")
 
     access.write_text(json.dumps(facts | {"token": "not the token of this cluster"}))  # second: nodes log few refusals
-    assert "this is not the token of this cluster" in cluster.cli("send", "--access", str(access), "x", code=1).stdout
+    assert "this is not the token of this cluster" in cluster.cli("send", "--access", str(access), "x", code=1).stderr
     assert b"message: x\n" not in cluster.data()
 
     bench = json.loads(cluster.cli("bench", "--for", "500ms", "--in-flight", "64", "--json").stdout.splitlines()[-1])
