@@ -132,7 +132,7 @@ class Cluster:
         name = None if node is None else str(node)
         (answer,) = self._call(send, [text], node=name, failover=failover, timeout=timeout)
         if answer.exit_code:
-            raise CommandFailed(str(answer.page[0]), "See `status()`.")
+            raise CommandFailed(answer.errors[0], "See `status()`.")
         acknowledgement: Mapping[str, Any] = answer.rows[0]
         return acknowledgement
 
