@@ -28,6 +28,7 @@ from node_runtime.errors import NodeError
 T = TypeVar("T")
 
 _HANDOVER_S = 0.05  # how long a driving caller may take to notice the worker
+_FRESH_S = 0.001  # after an acknowledgement, the connection counts as open for so long without a check
 _GRACE_S = 0.5  # after a deadline, until a caller concludes that the driving thread is stuck
 _NO_NODE_S = 1.0  # how long `drain` waits for a cluster that has never accepted a connection
 _GIVEN_UP_S = 5.0  # after a `drain` that failed, no other one waits for so long: a program that ends flushes several times
@@ -96,6 +97,7 @@ class BlockingDriver:
         self._worker = Worker("votesync")
         self._wakeup: _Wakeup | None = None
         self._worker_needed_until = 0.0
+        self._fresh_until = 0.0
         self._given_up_until = 0.0
         self._failure = ""  # why `drain` gave up
 
@@ -177,16 +179,25 @@ class BlockingDriver:
 
     # --- a step ---
 
-    def _step(self) -> float:
-        """Do all that needs no waiting, and return for how many seconds nothing more is due."""
+    def _step(self, call: Call | None = None) -> float:
+        """Do all that needs no waiting, and return for how many seconds nothing more is due.
+
+        A caller passes its call, to return as soon as that is acknowledged, and to begin it without needless system calls.
+        """
         writer = self.writer
         sockets = self._sockets
         with self._step_lock:
             try:
-                # Even before sending: a message must not get an unknown outcome on a connection that is closed already.
-                sockets.receive(writer.session)
+                # Also before sending: a message must not get an unknown outcome on a connection that was closed long ago.
                 now = time.monotonic()
+                if now >= self._fresh_until:
+                    sockets.receive(writer.session)
+                    now = time.monotonic()
+                self._fresh_until = 0.0
                 writer.advance(now)
+                if call is not None and call.is_done and call.messages and call.error is None:
+                    self._fresh_until = now + _FRESH_S
+                    return 0.0
                 sockets.send(writer.session, writer.credentials, writer.outgoing, now)
             except BaseException:  # KeyboardInterrupt, or whatever else a signal handler raises
                 sockets.reset(writer.session)
@@ -203,7 +214,7 @@ class BlockingDriver:
             thread_id = threading.get_ident()
             while not self._worker.is_running():
                 self._stepping_caller = thread_id
-                seconds = self._step()
+                seconds = self._step(call)
                 self._stepping_caller = None
                 if call.is_done:
                     break
