@@ -5,6 +5,7 @@ These threads must import nothing: a process that is forked meanwhile would have
 
 from __future__ import annotations
 
+import _thread
 import atexit
 import contextlib
 import encodings.ascii
@@ -25,12 +26,16 @@ IDLE_S = 1.0  # a thread without work ends after so long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 
 
-def start_thread(name: str, target: Callable[[], None]) -> bool:
-    """Start a daemon thread; return False if this process cannot have one now."""
+def start_thread(target: Callable[[], None]) -> bool:
+    """Start a thread that does not keep the program from ending; return False if this process cannot have one now.
+
+    `threading.Thread.start` would wait for the thread. Under gevent, that fails in a signal handler, and elsewhere lets other
+    greenlets run while the caller holds the lock of a log handler.
+    """
     if sys.is_finalizing() or _is_uwsgi_master():
         return False
     try:
-        threading.Thread(target=target, name=name, daemon=True).start()
+        _thread.start_new_thread(target, ())
     except RuntimeError:  # Python 3.12 and later start no thread while the program ends
         return False
     return True
@@ -39,7 +44,9 @@ def start_thread(name: str, target: Callable[[], None]) -> bool:
 def _is_uwsgi_master() -> bool:
     """uWSGI forks without telling Python. If a thread waits for the GIL at that moment, the new worker hangs."""
     uwsgi = sys.modules.get("uwsgi")
-    return hasattr(uwsgi, "worker_id") and uwsgi is not None and uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0
+    if uwsgi is None or not hasattr(uwsgi, "worker_id"):
+        return False
+    return bool(uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0)
 
 
 class Job(Generic[T]):
@@ -50,7 +57,7 @@ class Job(Generic[T]):
         self.result: T | None = None
         self.error: Exception | None = None
         self._function = function
-        if not start_thread("votesync-lookup", self._run):
+        if not start_thread(self._run):
             self._run()
 
     def _run(self) -> None:
@@ -67,23 +74,44 @@ class Worker:
     `start` waits for no lock, so a signal handler may call it even if it has interrupted another `start`.
     """
 
-    def __init__(self, name: str) -> None:
-        self._name = name
-        self._running = threading.Lock()
-        self.is_running = self._running.locked
+    def __init__(self) -> None:
+        # Not a lock: after a KeyboardInterrupt, `start` has to know whether it was the one that made the claim.
+        self._claim: dict[str, object] = {}
+
+    def is_running(self) -> bool:
+        """Return whether the thread runs, or is about to."""
+        return bool(self._claim)
 
     def start(self, work: Callable[[], None], has_work: Callable[[], bool]) -> bool:
         """Make sure that the thread runs; return False if there can be none."""
-        return self.is_running() or start_thread(self._name, lambda: self.run(work, has_work))
+        if self._claim:
+            return True
+        token = object()
+        is_started = False
+        try:
+            is_started = not self._take(token) or start_thread(lambda: self.run(work, has_work, token))
+        finally:
+            if not is_started:
+                self._release(token)
+        return is_started
 
-    def run(self, work: Callable[[], None], has_work: Callable[[], bool]) -> None:
-        """Do the work in the calling thread, unless another one does."""
-        # `has_work` is asked after the release: whoever added work before that saw this thread running, and relies on it.
-        while has_work() and self._running.acquire(blocking=False):
+    def run(self, work: Callable[[], None], has_work: Callable[[], bool], token: object) -> None:
+        """Do the work in the calling thread, unless another one does. `token` identifies this caller."""
+        while self._take(token):
             try:
                 work()
             finally:
-                self._running.release()
+                self._release(token)
+            # Only now: whoever added work before the release saw this thread running, and relies on it.
+            if not has_work():
+                return
+
+    def _take(self, token: object) -> bool:
+        return self._claim.setdefault("owner", token) is token
+
+    def _release(self, token: object) -> None:
+        if self._claim.get("owner") is token:
+            self._claim.clear()
 
 
 class Callbacks:
@@ -91,7 +119,7 @@ class Callbacks:
 
     def __init__(self) -> None:
         self._queue: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
-        self._worker = Worker("votesync-callbacks")
+        self._worker = Worker()
         self._thread_id: int | None = None
 
     def put(self, callback: Callable[[], object]) -> None:
@@ -106,7 +134,7 @@ class Callbacks:
         reached = threading.Event()
         self._queue.put(reached.set)
         if not self._worker.start(self._call_until_idle, self._has_work):
-            self._worker.run(lambda: self._call_until_idle(0.0), self._has_work)
+            self._worker.run(lambda: self._call_until_idle(0.0), self._has_work, reached)
         reached.wait(max(0.0, min(timeout, threading.TIMEOUT_MAX)))
 
     def _has_work(self) -> bool:

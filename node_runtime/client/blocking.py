@@ -94,7 +94,7 @@ class BlockingDriver:
         self._step_lock = threading.Lock()  # for the writer and the sockets; never held while waiting
         self._caller_lock = threading.Lock()  # held by the caller that drives
         self._stepping_caller: int | None = None
-        self._worker = Worker("votesync")
+        self._worker = Worker()
         self._wakeup: _Wakeup | None = None
         self._worker_needed_until = 0.0
         self._fresh_until = 0.0

@@ -40,11 +40,11 @@ def run(written_by):  # noqa: F811 - the fixture
 def test_an_append_needs_no_thread_and_nothing_needs_an_event_loop(run):
     """Under gevent, all threads are one, and Django refuses to work where it sees a running loop."""
     program = """
-import asyncio, threading
+import asyncio, sys
 asyncio.BaseEventLoop.__init__ = None
 log = votesync.open()
 log.append("appended")
-assert threading.active_count() == 1
+assert len(sys._current_frames()) == 1
 log.post("posted").result()
 logging.getLogger().addHandler(votesync.LogHandler())
 logging.warning("logged")
@@ -54,13 +54,14 @@ logging.warning("logged")
 
 def test_a_fork_that_runs_no_hooks_is_noticed(written_by, cluster):  # noqa: F811 - the fixture
     program = """
-import ctypes, os, threading
+import ctypes, os, sys, time
 logging.getLogger().addHandler(votesync.LogHandler())
 log = votesync.open()
 log.append("parent")
 logging.warning("parent")
-for thread in threading.enumerate()[1:]:
-    thread.join()
+logging.root.handlers[0].flush()
+while len(sys._current_frames()) > 1:  # Python does not survive such a fork if a thread waits for the GIL
+    time.sleep(0.01)
 if ctypes.PyDLL(None).fork() == 0:
     log.append("child")
     logging.warning("child")
@@ -76,12 +77,12 @@ log.append("parent again")
 
 def test_a_process_that_must_start_no_thread_writes_at_once(run):
     program = """
-import os, sys, threading, types
+import os, sys, types
 sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0, mule_id=lambda: 0)
 logging.getLogger().addHandler(votesync.LogHandler())
 logging.warning("logged")
 assert votesync.open().post("posted").done()
-assert threading.active_count() == 1
+assert len(sys._current_frames()) == 1
 os._exit(0)
 """
     assert run(program) == ["logged", "posted"]

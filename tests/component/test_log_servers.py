@@ -218,3 +218,20 @@ logger.info("begin" + "x" * 50_000 + "end")
     *short, long = [loads(text)["record"]["message"] for text in new_texts()]
     assert short == [f"two\nlines\x85 {number}" for number in range(100)]
     assert (long[:6], long[-4:]) == ("beginx", "xend")
+
+
+def test_a_signal_handler_may_log_under_gevent(cluster, new_texts):
+    """It runs in gevent's hub, which must never wait."""
+    pytest.importorskip("gevent")
+    program = """
+from gevent import monkey; monkey.patch_all()
+import logging, signal, time, votesync
+logging.getLogger().addHandler(votesync.LogHandler())
+handled = []
+signal.signal(signal.SIGALRM, lambda *_: handled.append(logging.warning("from the hub")))
+signal.setitimer(signal.ITIMER_REAL, 0.05)
+while not handled:
+    time.sleep(0.1)
+"""
+    done = subprocess.run([sys.executable, "-c", program], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
+    assert (done.returncode, done.stderr, new_texts()) == (0, b"", ["from the hub"])
