@@ -6,14 +6,22 @@ Whoever has read up to some byte can go on from there. Lines that tell which nod
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
 import re
+import sys
+import threading
+import time
+from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
 
+from node_runtime.errors import ConfigError
+from node_runtime.platform import SHORTAGES
 from node_runtime.protocol import votelog
+
+LOG_BYTES = 256 * 1024 * 1024
+CHECK_SECONDS = 1.0  # between two checks of the size of a log
 
 _KEPT = (b'"event":"start"', b'"event":"members"', b'"event":"thinned"')
 _ROUND = re.compile(rb'"round":(\d+)')
@@ -55,6 +63,45 @@ class BoundedLog:
                     break
             gap.drop(stream)
             self.thinned = end
+
+
+def log_bytes(env: Mapping[str, str]) -> int:
+    """Return how much of the disk a log may take.
+
+    Raises: ConfigError.
+    """
+    setting = env.get("LOG_BYTES") or str(LOG_BYTES)
+    if not setting.isdecimal() or int(setting) < 2 * _LEAST:
+        raise ConfigError("LOG_BYTES", setting, f"at least {2 * _LEAST} bytes")
+    return int(setting)
+
+
+def bound_logs_in_background(env: Mapping[str, str]) -> None:
+    """Keep the logs that match LOG_PATTERN in LOG_DIR within LOG_BYTES each. The local engine sets the first two.
+
+    Raises: ConfigError.
+    """
+    if env.get("LOG_DIR") and env.get("LOG_PATTERN"):
+        arguments = (Path(env["LOG_DIR"]), env["LOG_PATTERN"], log_bytes(env))
+        threading.Thread(target=_bound_logs, args=arguments, name="log limit", daemon=True).start()
+
+
+def _bound_logs(directory: Path, pattern: str, limit: int) -> None:
+    logs: dict[tuple[Path, int], BoundedLog] = {}  # by inode too, since a service that is created again gets a new log
+    while True:
+        time.sleep(CHECK_SECONDS)
+        try:
+            for path in directory.glob(pattern):
+                key = path, path.stat().st_ino
+                if key not in logs:
+                    logs[key] = BoundedLog(path, limit)
+                logs[key].thin()
+        except FileNotFoundError:
+            continue  # its service was removed just now
+        except OSError as error:
+            if error.errno not in SHORTAGES:
+                sys.stderr.write(f"votesync: cannot limit the size of this log: {error}\n")
+                return
 
 
 class _Gap:
@@ -115,6 +162,10 @@ def _punch(handle: int, start: int, size: int) -> None:
 
     Raises: OSError.
     """
+    if sys.platform != "linux":
+        raise OSError(errno.ENOTSUP, "only Linux can free the beginning of a file")
+    import ctypes  # here, since it would slow down the start of every node
+
     libc = ctypes.CDLL(None, use_errno=True)
     fallocate = getattr(libc, "fallocate64", None) or libc.fallocate
     if fallocate(handle, _KEEP_SIZE | _PUNCH_HOLE, ctypes.c_longlong(start), ctypes.c_longlong(size)):

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from node_runtime import platform
+from node_runtime.bounded_log import bound_logs_in_background
 from node_runtime.clock import Clock
 from node_runtime.core.members import is_outside
 from node_runtime.disk.faulty import Disks
@@ -35,6 +36,7 @@ def main(env: Mapping[str, str]) -> int:
     """Run a node until SIGTERM or SIGINT, or until it cannot continue."""
     try:
         config = NodeConfig.from_env(env)
+        bound_logs_in_background(env)
         return run(config)
     except NodeError as error:
         _say(f"votesync node: {error}\n")

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from node_runtime.clock import Clock, steady_ticks
+from node_runtime.bounded_log import bound_logs_in_background
 from node_runtime.ending import end_of_service
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
@@ -40,6 +41,7 @@ NO_ACCESS = "votesync cannot disturb the clock, the disks or the clients of a no
 def main(env: Mapping[str, str]) -> int:
     """Run the links until SIGTERM or SIGINT."""
     try:
+        bound_logs_in_background(env)
         asyncio.run(_serve(LinksConfig.from_env(env), probes=env.get("PROBE") != "0"))
     except (NodeError, OSError) as error:
         sys.stderr.write(f"votesync links: {error}\n")

@@ -24,7 +24,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from node_runtime.bounded_log import BoundedLog, next_data
+from node_runtime.bounded_log import CHECK_SECONDS, BoundedLog, log_bytes, next_data
 from node_runtime.disk.shared_file import MARK_DIR, REPLACED
 from node_runtime.disk.storage import OsStorage, create_durably, make_dir, opened, write_all
 from node_runtime.errors import ConfigError, NodeError
@@ -35,8 +35,6 @@ from node_runtime.protocol.config import Address, tls_files
 
 PIECE = 4 * 1024 * 1024  # bytes of a file in one reply
 LOG = "log-"
-LOG_BYTES = 256 * 1024 * 1024
-_LOOK_AFTER = 1.0  # seconds between two looks at the size of the log
 _GRACE = 4.0  # seconds between SIGTERM and SIGKILL when the container is stopped; Docker allows a second more
 _POLL = 0.02
 _PROGRAMS = ("client", "bench", "ctl")  # what may be run beside the service
@@ -297,7 +295,7 @@ def main(command: Sequence[str], env: Mapping[str, str]) -> int:
     except OSError as error:
         sys.stderr.write(f"votesync supervisor: {error}. Check STATE_DIR and SUPERVISOR_PORT.\n")
         return 4
-    while not ended.wait(_LOOK_AFTER):
+    while not ended.wait(CHECK_SECONDS):
         try:
             log.thin()
         except OSError as error:
@@ -319,7 +317,7 @@ def _begin(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, Bound
     for old in root.glob(f"{LOG}*"):
         if old != log:
             old.unlink()  # of a service that was removed
-    child, bounded = Child(command, log), BoundedLog(log, _log_bytes(env))
+    child, bounded = Child(command, log), BoundedLog(log, log_bytes(env))
     address = Address(env.get("BIND", "127.0.0.1"), int(port))
     answer = Supervisor(root, child, log, bounded, env).answer
     served = OperatorPort(address, env.get("CLUSTER", "votesync"), tls_files(env), answer)
@@ -328,10 +326,3 @@ def _begin(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, Bound
         child.start()
     served.open()
     return child, bounded
-
-
-def _log_bytes(env: Mapping[str, str]) -> int:
-    setting = env.get("LOG_BYTES") or str(LOG_BYTES)
-    if not setting.isdecimal() or int(setting) < 1024 * 1024:
-        raise ConfigError("LOG_BYTES", setting, "at least 1048576 bytes")
-    return int(setting)

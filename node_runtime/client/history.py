@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
+from node_runtime.client.history_limit import MAX_BYTES, trim_history
 
 _PAUSE_S = 0.1
 
@@ -53,6 +54,7 @@ class History:
     """Appends to one history file. What says that a message may have been sent is in the file before it is sent."""
 
     patience_s = 60.0  # with a full disk
+    max_bytes = MAX_BYTES
 
     def __init__(self, path: Path, session: str) -> None:
         """Open or create.
@@ -67,6 +69,7 @@ class History:
         self.size = os.fstat(self._descriptor).st_size
         self._lines: list[str] = []
         self._is_due = False
+        self._trim_at = self.max_bytes
 
     def begin(self, first: int, last: int | None) -> None:
         """A batch starts, or goes on after a restart; `last` is None where nobody knows how many will come.
@@ -134,6 +137,21 @@ class History:
                 if error.errno not in platform.FULL or time.monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
                 time.sleep(_PAUSE_S)
+        if self.size > self._trim_at:
+            self._trim()
+
+    def _trim(self) -> None:
+        """Drop the older half. If that is not possible now, try again when the file has grown by a tenth of its limit."""
+        os.close(self._descriptor)
+        try:
+            trim_history(self._path, self.session)
+        except OSError as error:
+            if error.errno not in platform.FULL:  # `flush` waits for a full disk
+                raise
+        finally:
+            self._descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.BINARY, 0o644)
+        self.size = os.fstat(self._descriptor).st_size
+        self._trim_at = max(self.max_bytes, self.size + self.max_bytes // 10)
 
     def close(self) -> None:
         """Flush and close."""

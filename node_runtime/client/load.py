@@ -137,7 +137,9 @@ def _is_asked_for(config: LoadConfig, last: int) -> bool:
         return False
     asked = {"event": "begin", "session": config.session, "from": last - config.messages + 1, "to": last}
     with config.history.open("rb") as lines:
-        return any(asked.items() <= event.items() for event in read_events(line for line in lines if b'"begin"' in line))
+        begins = list(read_events(line for line in lines if b'"begin"' in line))
+    untrimmed = [event | {"from": event.get("batch_from", event.get("from"))} for event in begins]
+    return any(asked.items() <= event.items() for event in untrimmed)
 
 
 async def _send(

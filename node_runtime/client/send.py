@@ -22,11 +22,13 @@ from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.credentials import PLAIN, Credentials
 from node_runtime.client.history import History, Progress, read_progress, shared_dir
 from node_runtime.client.load import say, stop_on_signals, until
+from node_runtime.client.writer import make_room
 from node_runtime.errors import ClientProtocolError, DiskError, NodeError
 from node_runtime.protocol.blocks import TYPED
 from node_runtime.protocol.config import HISTORY_DIR, Address, own_first, parse_peers
 from node_runtime.protocol.messages import NodeId
 
+_LONG_HISTORY = 256 * 1024  # bytes
 Report = Callable[[dict[str, object]], None]
 
 
@@ -113,6 +115,9 @@ def _open_history(order: Order) -> tuple[History | None, Progress]:
     path = Path(order.shared_dir) / HISTORY_DIR / f"{order.session}.jsonl"
     try:
         history = History(path, order.session)
+        # Listing thousands of histories would slow down every call. Names are random, so one in 256 short ones does it.
+        if history.size > _LONG_HISTORY or order.session.endswith("00"):
+            make_room(path.parent, f"{TYPED}*.jsonl")
         with path.open("rb") as lines:
             return history, read_progress(lines, order.session)
     except OSError as error:

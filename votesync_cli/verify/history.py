@@ -322,7 +322,10 @@ def read_histories(paths: Iterable[Path], measured: Mapping[Path, int] | None = 
     """
     histories = Histories()
     for path in sorted(paths, key=_beginning):
-        histories.read_file(path, measured.get(path, 0) if measured is not None else NEVER)
+        size = NEVER if measured is None else measured.get(path, 0)
+        if size != NEVER and size > path.stat().st_size:
+            size = 0  # its client has cut off the older half meanwhile, so any acknowledgement may be late
+        histories.read_file(path, size)
     return histories
 
 

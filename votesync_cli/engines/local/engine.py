@@ -174,8 +174,7 @@ class LocalEngine(Engine):
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         with contextlib.suppress(FileNotFoundError), (_place(project) / f"{name}.log").open("rb") as stream:
-            while piece := stream.read(1 << 20):
-                yield piece
+            yield from logs.pieces(stream, 1 << 20)
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0

@@ -178,6 +178,13 @@ class Lifecycle:
     def _exit_file(self, record: Record) -> Path:
         return self._directory / f"{record.service}.{record.spawn}.exit"
 
+    def _log_variables(self, record: Record) -> dict[str, str]:
+        """Say which logs a service keeps within their limit: a node its own, and the links those of foreign nodes too."""
+        if record.role == "client" or "node_runtime" not in record.command:
+            return {}
+        pattern = "*.log" if record.role == "links" else f"{record.service}.log"
+        return {"LOG_DIR": str(self._directory), "LOG_PATTERN": pattern}
+
     def _spawn(self, record: Record, keep: Sequence[int]) -> tuple[int, int]:
         """Start a service under its supervisor; returns the pids of the supervisor and of the service's own process.
 
@@ -191,7 +198,7 @@ class Lifecycle:
                     os.fchown(log.fileno(), *record.user)
                 made = subprocess.run(
                     [*supervisor, *record.command],
-                    env={**record.environment, MARK: mark},
+                    env={**record.environment, **self._log_variables(record), MARK: mark},
                     cwd=record.directory or self._directory,
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
