@@ -28,7 +28,16 @@ from votesync_cli.errors import CheckFailed
 from votesync_cli.progress import say
 from votesync_cli.project import journals, recovery
 from votesync_cli.project.authority import authority_of
-from votesync_cli.project.project_files import HISTORY, from_here, give, make_directory, replacing, user_of, write_file
+from votesync_cli.project.project_files import (
+    HISTORY,
+    from_here,
+    give,
+    make_directory,
+    replacing,
+    starts_with,
+    user_of,
+    write_file,
+)
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import JOURNAL_DIR, ComposeProject, Service
 
@@ -193,7 +202,7 @@ def _install_journals(project: ComposeProject, plan: Plan) -> None:
 
 def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int, int] | None) -> None:
     """Make `output` equal to the recovered file. If it is its beginning, it is continued, so that its readers go on."""
-    if output.exists() and not _is_prefix(output, recovered):
+    if output.exists() and not starts_with(recovered, output):
         kept = output.with_name(f"output-{stamp}.txt")
         _rename(output, kept)
         say(f"Moved {from_here(output)} to {kept.name}: it has bytes that are not in the recovered log.")
@@ -206,14 +215,6 @@ def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int,
         give(output, owner)
     platform.sync_path(output)
     platform.sync_path(output.parent)
-
-
-def _is_prefix(path: Path, whole: Path) -> bool:
-    with path.open("rb") as beginning, whole.open("rb") as reference:
-        while chunk := beginning.read(_CHUNK):
-            if chunk != reference.read(len(chunk)):
-                return False
-    return True
 
 
 def _install_histories(project: ComposeProject, plan: Plan) -> None:

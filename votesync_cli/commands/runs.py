@@ -21,7 +21,8 @@ from votesync_cli.runs.extent import files_in
 from votesync_cli.runs.gather import Budget
 from votesync_cli.runs.locate import as_directory, runs_in
 from votesync_cli.runs.logs import lines_of
-from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_text
+from votesync_cli.runs.prune import age_of, choose, remove_runs
+from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_notice, size_text
 from votesync_cli.verbs import Verbs
 
 runs = Verbs(
@@ -47,6 +48,8 @@ def list_runs(common: Common) -> Answer:
     """List the recorded runs."""
     place = runs_in(compose_sources(common))
     newest = store.latest(place)
+    if notice := size_notice(place):
+        say(f"note: {notice}")
     return run_listing(str(place), [Listed.of(run, newest) for run in store.all_runs(place)])
 
 
@@ -60,7 +63,8 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
     """
     place = runs_in(compose_sources(common))
     record = _named_run(place, run)
-    files = tuple((name, status.st_size) for name, status in store.files_of(record.path) if not name.startswith("."))
+    sizes = {name: record.lengths.get(name, status.st_size) for name, status in store.files_of(record.path)}
+    files = tuple((name, size) for name, size in sizes.items() if not name.startswith("."))
     settings = store.read_json(record.path / store.SETTINGS)
     if isinstance(cluster := settings.get("cluster"), dict) and cluster:
         cluster.setdefault("rate", WATCHED)  # compose files leave out the default rate
@@ -139,8 +143,6 @@ def prune(
       votesync runs prune --keep 10
       votesync runs prune --older-than 2w --yes
     """
-    from votesync_cli.runs.prune import age_of, choose, remove_runs
-
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = age_of(older_than) if older_than is not None else None

@@ -116,6 +116,18 @@ def replacing(path: Path) -> Iterator[Path]:
             draft.unlink()
 
 
+def starts_with(path: Path, beginning: Path) -> bool:
+    """Whether the content of one file is the beginning of another, or all of it.
+
+    Raises: OSError.
+    """
+    with path.open("rb") as whole, beginning.open("rb") as part:
+        while chunk := part.read(1024 * 1024):
+            if chunk != whole.read(len(chunk)):
+                return False
+    return True
+
+
 def write_file(path: Path, text: str) -> None:
     """Write a file atomically: under another name first, then renamed.
 

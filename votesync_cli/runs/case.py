@@ -26,6 +26,7 @@ from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
+from votesync_cli.runs.sharing import own_files
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.rules_journal import journal_dirs
@@ -123,6 +124,7 @@ class Case:
     def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
         """A recorded run, or a directory that somebody put together in the same way."""
         run = store.read_run(directory)
+        run = own_files(run) if run else None
         earlier = store.before(run) if run else ()
         shared, votes = (
             directory / name if (directory / name).is_dir() else directory for name in ("shared_data", store.VOTES)

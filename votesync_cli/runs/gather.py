@@ -31,6 +31,7 @@ _LAST_CHANCE = 1.0  # seconds for a reader to notice that time is up
 _AT_ONCE = 8  # services whose logs are read at the same time
 _CHUNK = 1024 * 1024
 _PAGE = 4096
+_BESIDE_JOURNAL = ("promised", "state")  # they tell `verify` whether a journal is complete
 
 
 @dataclass(slots=True)
@@ -170,15 +171,23 @@ def _copy_journals(project: ComposeProject, stage: Path, budget: Budget) -> None
 def copy_journal(source: Path, target: Path, budget: Budget, *, what: str) -> None:
     """Copy all segments of a journal, or none, without the preallocated space at their ends."""
     try:
-        files = [file for file in sorted(source.iterdir()) if file.is_file() and not file.is_symlink()]
+        files = _plain_files(source)
         if budget.refuses(what, sum(platform.disk_space(file.stat()) for file in files)):
             return
         target.mkdir(parents=True)
+        for file in (source.parent / name for name in _BESIDE_JOURNAL):  # first: the segments have all that they promise
+            if file.is_file() and not file.is_symlink():
+                copy(file, target.parent / file.name, budget, what=f"{what} ({file.name})")
+        files = _plain_files(source)  # again, since the node may have begun a segment
         for file in files:
             budget.bytes -= _copy_trimmed(file, target / file.name)
     except OSError as error:  # a container may run as another user
         budget.missing.append(f"{what}: {error.strerror}")
         shutil.rmtree(target, ignore_errors=True)
+
+
+def _plain_files(directory: Path) -> list[Path]:
+    return [file for file in sorted(directory.iterdir()) if file.is_file() and not file.is_symlink()]
 
 
 def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observed], stage: Path, budget: Budget) -> None:

@@ -21,6 +21,7 @@ from node_runtime.platform import sync_path
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.project.project_files import give
 from votesync_cli.runs import store
+from votesync_cli.runs.sharing import own_files
 
 MOST_FILES = 10_000
 MOST_BYTES = 16 * 1024**3  # that an archive may contain
@@ -54,6 +55,7 @@ def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
     """
     if target.is_dir() or (target.exists() and not force):
         raise UsageError(f"{target} already exists.", "Choose another file with -o, or overwrite it with --force.")
+    run = own_files(run)
     draft = target.with_name(f".{target.name}.{os.getpid()}.new")
     try:
         with draft.open("xb") as out:

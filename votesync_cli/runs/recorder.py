@@ -24,11 +24,14 @@ from node_runtime.platform import sync_path
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed
+from votesync_cli.progress import say
 from votesync_cli.project import project_files
 from votesync_cli.project.recovery import current_generation
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, copy_logs, gather, recorded_log
+from votesync_cli.runs.results import size_notice
+from votesync_cli.runs.sharing import share_files
 from votesync_cli.version import full_version
 
 LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
@@ -193,6 +196,8 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
         try:
             gathered = gather(engine, project, run, stage, budget if budget is not None else Budget.usual(stage))
             _keep_longer_logs(run.path, stage)
+            if earlier := _recorded_before(project, run):
+                share_files(stage, earlier)
             for path in (stage, *stage.rglob("*")):
                 project_files.give(path)
                 sync_path(path)
@@ -200,16 +205,35 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
         finally:
             shutil.rmtree(stage, ignore_errors=True)
         now = store.now()
-        return store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
+        run = store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
+    if notice := size_notice(run.path.parent):
+        say(f"note: {notice}")
+    return run
+
+
+def _recorded_before(project: ComposeProject, run: store.Run) -> store.Run | None:
+    """Return the newest other run of the project that has its evidence."""
+    recorded = [other for other in store.project_runs(project) if other.state == "kept" and other.name != run.name]
+    return recorded[-1] if recorded else None
 
 
 def _keep_longer_logs(path: Path, stage: Path) -> None:
-    """Logs only grow during a run. If a shorter one was gathered now, its service is gone, and the earlier copy stays."""
+    """If a shorter log was gathered now, its service is gone, and the earlier copy stays; unless it has met its size limit."""
     for old in [log for kind in (store.VOTES, store.CLIENTS) for log in (path / kind).glob("*.log")]:
         new = stage / old.relative_to(path)
-        if not new.exists() or new.stat().st_size < old.stat().st_size:
+        if not new.exists() or (new.stat().st_size < old.stat().st_size and not _continues(new, old)):
             new.parent.mkdir(exist_ok=True)
             shutil.copyfile(old, new)
+
+
+def _continues(new: Path, old: Path) -> bool:
+    """Whether a shorter log is a later state of the same log: it has lost its beginning, or lines from its middle."""
+    with new.open("rb") as stream:
+        first_event = next((line for line in stream if line.startswith(b'{"ts"')), None)
+        if first_event is None:
+            return False
+        is_limited = b'"event":"start"' not in first_event or any(b'"event":"thinned"' in line for line in stream)
+    return is_limited and not project_files.starts_with(old, new)
 
 
 def _put_in_place(run: store.Run, stage: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from votesync_cli.project.services import OUTPUT
@@ -12,9 +13,11 @@ from votesync_cli.runs import store
 from votesync_cli.runs.prune import PruneCandidate
 from votesync_cli.runs.store import Run
 
+LARGE = 2 * 1024**3  # bytes of all runs, from which on the user is told about them
+
 # Of use to votesync only.
 _INTERNAL = frozenset(
-    {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies"}
+    {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies", "lengths"}
 )
 
 
@@ -54,6 +57,18 @@ class Listed:
         """The same for programs."""
         facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL}
         return {**facts, "state": self.run.state, "verdict": self.verdict or None, "bytes": self.size, "latest": self.latest}
+
+
+def size_notice(directory: Path, limit: int = LARGE) -> str:
+    """Say that the recorded runs have grown large, and how to prune them; empty if they have not."""
+    runs = store.all_runs(directory)
+    size = sum(store.disk_size(run.path) for run in runs)
+    if size < limit or len(runs) < 2:
+        return ""
+    return (
+        f"The {len(runs):,} recorded runs take {size_text(size)}. To see which could be removed, run"
+        f" `votesync runs prune --keep {min(len(runs) // 2, 5)}`; add --yes to remove them."
+    )
 
 
 def run_listing(place: str, rows: Sequence[Listed]) -> Answer:

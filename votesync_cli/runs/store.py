@@ -46,11 +46,13 @@ REPORT = "report.html"
 OURS = frozenset({MARKER, COMPOSE, SETTINGS, VERDICT, DEEDS, REPORT, LOCK, *GATHERED})
 
 _FORMAT = 1
+_SHARING_FORMAT = 2  # of a run with `lengths`: older versions would take the bytes of later runs for its own
 _NAME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ)(?:-(\d{1,6}))?\Z")
 _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
     **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
     **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
     "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},
+    "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
 }
 
@@ -89,6 +91,7 @@ class Run:
     cut_logs: tuple[str, ...] = ()
     copies: Mapping[int, int] = field(default_factory=dict)
     generation: int = 0  # how often the cluster had been recovered
+    lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
 
     @property
     def name(self) -> str:
@@ -109,7 +112,7 @@ class Run:
     def to_json(self) -> dict[str, Any]:
         """What stands in `run.json`."""
         facts = {one.name: getattr(self, one.name) for one in fields(self) if one.name != "path"}
-        head = {"votesync": "run", "format": _FORMAT, "run": self.name}
+        head = {"votesync": "run", "format": _SHARING_FORMAT if self.lengths else _FORMAT, "run": self.name}
         return head | {name: iso_time(value) if isinstance(value, datetime) else value for name, value in facts.items()}
 
 
@@ -155,7 +158,7 @@ def read_json(path: Path) -> dict[str, Any]:
 def read_run(path: Path) -> Run | None:
     """The run in this directory; None if it has no valid `run.json`."""
     data = read_json(path / MARKER)
-    if data.get("votesync") != "run" or data.get("format") != _FORMAT or (path / MARKER).is_symlink():
+    if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / MARKER).is_symlink():
         return None
     if "cut_logs" not in data and data.get("missing"):  # by an older version: it may have been any of them
         data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
@@ -173,7 +176,7 @@ def check_readable(path: Path) -> None:
     """
     data = read_json(path / MARKER)
     if data.get("votesync") == "run":
-        check_format(f"Run {path.name}", data.get("format"), _FORMAT)
+        check_format(f"Run {path.name}", data.get("format"), _SHARING_FORMAT)
 
 
 def write_run(run: Run) -> Run:
@@ -358,8 +361,8 @@ def files_of(path: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 
 def disk_size(path: Path) -> int:
-    """Bytes that a run takes on the disk."""
-    return sum(platform.disk_space(status) for _, status in files_of(path))
+    """Bytes that a run takes on the disk. A file that several runs share is divided among them."""
+    return sum(platform.disk_space(status) // max(1, status.st_nlink) for _, status in files_of(path))
 
 
 def _order(name: str) -> tuple[str, int]:

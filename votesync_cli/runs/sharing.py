@@ -1,0 +1,80 @@
+"""Lets a run share large files with the run before it, so that each `down` or upgrade stores only what is new.
+
+The file and the histories only grow. So the earlier run's copy is continued and hard-linked, and its `run.json` notes how many
+bytes belong to it. Journal files that have not changed are hard-linked as they are. Any run can be removed on its own.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from node_runtime import platform
+from votesync_cli.project.project_files import replacing, starts_with
+from votesync_cli.project.services import OUTPUT
+from votesync_cli.runs import store
+
+MIN_BYTES = 1024 * 1024  # smaller files are not worth it, so the runs of a class stay plain directories
+_CHUNK = 1024 * 1024
+
+
+def share_files(stage: Path, earlier: store.Run) -> None:
+    """Replace the files below `stage` by links to those of an earlier run, where these are equal or their beginning.
+
+    Raises: VotesyncError, OSError.
+    """
+    shared = list(_shareable(stage, earlier))
+    lengths = {name: (earlier.path / name).stat().st_size for name in shared if _may_grow(name)}
+    if not lengths.keys() <= earlier.lengths.keys():
+        store.write_run(replace(earlier, lengths=lengths | dict(earlier.lengths)))  # before any of its files grows
+    for name in shared:
+        _link(earlier.path / name, stage / name)
+
+
+def _shareable(stage: Path, earlier: store.Run) -> Iterator[str]:
+    old_sizes = {name: status.st_size for name, status in store.files_of(earlier.path)}
+    for name, status in store.files_of(stage):
+        old_size = old_sizes.get(name, 0)
+        is_unchanged_journal = name.startswith(f"{store.JOURNALS}/") and old_size == status.st_size
+        if (
+            old_size >= MIN_BYTES
+            and (_may_grow(name) or is_unchanged_journal)
+            and starts_with(stage / name, earlier.path / name)
+        ):
+            yield name
+
+
+def _may_grow(name: str) -> bool:
+    return name == OUTPUT or name.startswith(f"{store.HISTORY}/")
+
+
+def _link(old: Path, new: Path) -> None:
+    """Append to `old` what `new` has beyond it, and make `new` another name of it."""
+    link = new.with_name(f".{new.name}.link")
+    try:
+        os.link(old, link)
+    except OSError:
+        return  # this file system has no hard links, so the run keeps its own copy
+    with new.open("rb") as source, link.open("ab") as target:
+        source.seek(target.tell())
+        shutil.copyfileobj(source, target, _CHUNK)
+    platform.sync_path(link)
+    link.replace(new)
+
+
+def own_files(run: store.Run) -> store.Run:
+    """Give a run files of its own where later runs have continued them. Call this before its evidence is read.
+
+    Raises: EnvironmentFault.
+    """
+    if not run.lengths:
+        return run
+    for name, status in list(store.files_of(run.path)):
+        if name in run.lengths and (status.st_size > run.lengths[name] or status.st_nlink > 1):
+            with replacing(run.path / name) as draft:
+                shutil.copyfile(run.path / name, draft)
+                os.truncate(draft, min(status.st_size, run.lengths[name]))
+    return store.write_run(replace(run, lengths={}))
