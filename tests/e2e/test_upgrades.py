@@ -123,9 +123,11 @@ def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project, tm
     project.checkpoint_often()
     project.upgrade("--keep", "recent")
     project.await_files("*.base")
-    project.cli("down")
-    assert "Use the votesync version that wrote it" in project.up_with(previous, code=1)
-    project.cli("up", "--engine", project.engine, "--keep", "recent")
+    running = project.pids()
+    assert "need votesync 0.3.0 or newer" in project.up_with(previous, code=2)
+    assert project.pids() == running
+    project.cli("up", "--keep", "all")
+    assert "need votesync 0.3.0 or newer" in project.up_with(code_of("229abfe", tmp_path / "last"), code=2)
     project.await_writes()
     project.verify()
 

@@ -19,7 +19,7 @@ from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.document import Document
-from votesync_cli.project.journals import started_with
+from votesync_cli.project.journals import is_compacted, started_with
 from votesync_cli.project.project_files import (
     give,
     make_directory,
@@ -76,12 +76,14 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
     spec = _spec(common, settings, asked, _user(common, None if anew else old))
-    generation = max(spec.generation, noted_generation(compose_file(common).parent / ".votesync"))
+    state_dir = compose_file(common).parent / ".votesync"
+    generation = max(spec.generation, noted_generation(state_dir))
     spec = replace(spec, first=None if fresh else _first(common, stored, spec), generation=generation)
-    text = render(spec)
+    has_compacted = not fresh and is_compacted(state_dir)
+    text = render(spec, is_compacted=has_compacted)
     project = _parsed(common, text)
     if project.exposed is not None and not project.is_secured:  # an override file may publish the ports, too
-        text = render(spec, is_exposed=True)
+        text = render(spec, is_exposed=True, is_compacted=has_compacted)
         project = load(compose_sources(common), common.project, text)
     return Draft(text, project, text != old, whose)
 

@@ -19,6 +19,7 @@ from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project import journals
+from votesync_cli.project.project_files import from_here
 from votesync_cli.project.recovery import check_recovery
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service
@@ -65,7 +66,18 @@ def start_cluster(
             run.before_removal = partial(recorder.last_words, engine, previous, begun)
             with recorder.open_after(engine, project, {**options, "fresh": True} if fresh else options, begun):
                 nodes = execute_plan(run, steps, before, wait=wait, rollback=rollback)
+            _warn_of_frozen_outputs(project)
             return Started(project, engine.name, changes(steps), nodes)
+
+
+def _warn_of_frozen_outputs(project: ComposeProject) -> None:
+    """Say which files stay behind, because whoever reads them would wait for new messages in vain."""
+    frozen = [str(from_here(path)) for path in journals.frozen_outputs(project)]
+    if not frozen:
+        return
+    current = from_here(project.outputs[project.nodes[0].id])
+    reason = "each node has its own copy" if project.has_copies else "the nodes share one file"
+    say(f"warning: No node writes {', '.join(frozen)} any more, because {reason}. Read {current} or `votesync file` instead.")
 
 
 def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:

@@ -18,6 +18,7 @@ from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.project.checks import check_services, unknown_variables
 from votesync_cli.project.document import FLATTEN, MEND, Document
 from votesync_cli.project.ignored_keys import notes_on_service
+from votesync_cli.project.old_versions import with_guard
 from votesync_cli.project.reader import is_active, read_service
 from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service
 from votesync_cli.project.sources import UTF16_MARKS, ComposeSources, read_bytes, unify_line_ends
@@ -75,8 +76,13 @@ def _renderer() -> Callable[..., str]:
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
-def render(spec: ClusterSpec, *, is_exposed: bool = False) -> str:
-    """The text of the compose file for this cluster. If other machines can reach it, it does not let everybody read."""
+def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False) -> str:
+    """The text of the compose file for this cluster. If other machines can reach it, it does not let everybody read.
+
+    `is_compacted`: its journals have lost their first rounds, whatever `spec` says now.
+    """
+    is_guarded = is_compacted or spec.keep == "recent" or spec.generation > 0
+    settings = with_guard(spec.settings()) if is_guarded else spec.settings()
     foreign = spec.is_foreign
     environments = [(spec.foreign_environment if foreign else spec.node_environment)(node) for node in range(spec.nodes)]
     own = ["ID", "PORT", "CLUSTER_PORT", *(["PEERS"] if foreign else []), *(["SHARED_DIR"] if spec.copies else [])]
@@ -87,7 +93,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False) -> str:
         spec=spec,
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
-        settings={name: _escaped(value) for name, value in spec.settings().items()},
+        settings={name: _escaped(value) for name, value in settings.items()},
         node_command=[_escaped(word) for word in spec.node_command],
         node_environment={name: value for name, value in environments[0].items() if name not in own},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},

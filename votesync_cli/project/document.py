@@ -13,6 +13,7 @@ import yaml
 from votesync_cli.errors import ComposeFileError
 from votesync_cli.project.limits import MAX_CHARACTERS, SIMPLIFY, TOO_MUCH_TEXT
 from votesync_cli.project.merging import Conflict, Path, Tagged, merged, settled
+from votesync_cli.project.old_versions import without_guard
 from votesync_cli.project.scalars import plain
 from votesync_cli.project.variables import TooLarge, Unset, substituted
 from votesync_cli.project.yaml_nodes import NO_BREAK_SPACE, UNQUOTED, USE_PLAIN_SPACES, YamlError, parse_documents
@@ -55,7 +56,7 @@ class Document:
     def settings(self) -> Mapping[str, Any]:
         """The content of `x-votesync`; nothing if it is not a mapping."""
         settings = self.data.get("x-votesync")
-        return settings if isinstance(settings, dict) else {}
+        return without_guard(settings) if isinstance(settings, dict) else {}
 
     def place(self, path: Path) -> tuple[str, int]:
         """The file and the line of what stands at `path`, or of the innermost thing around it that exists."""

@@ -17,7 +17,7 @@ from node_runtime import platform
 from votesync_cli.errors import CheckFailed, EnvironmentFault
 from votesync_cli.project.project_files import HISTORY, MARKS, MEMBERS, make_directory, using, write_file
 from votesync_cli.project.recovery import RecoveryDir
-from votesync_cli.project.services import OUTPUT, ComposeProject, Service
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject, Service
 
 REPLACED = b"replaced\n"  # in the mark of a journal that another one may replace (docs/decisions/0005)
 LOCK = "lock"  # in the data directory; a running node has it locked
@@ -121,6 +121,18 @@ def forget_members(project: ComposeProject) -> None:
 def started_with(state_dir: Path) -> int | None:
     """With how many nodes the cluster started that the journals belong to; None if there was none."""
     return next(reversed(_noted(state_dir)), None)
+
+
+def is_compacted(state_dir: Path) -> bool:
+    """Whether a journal of the project has deleted its first rounds."""
+    return any(state_dir.glob(f"data/*/{JOURNAL_DIR}/*.base"))
+
+
+def frozen_outputs(project: ComposeProject) -> list[Path]:
+    """Return the files that no node writes since the cluster has switched between one shared file and copies."""
+    shared = project.shared_dir
+    left = [shared / OUTPUT] if project.has_copies else sorted(shared.glob(f"node_*/{OUTPUT}"))
+    return [path for path in left if path.is_file() and path not in project.outputs.values()]
 
 
 def timestamp() -> str:
