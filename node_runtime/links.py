@@ -15,8 +15,8 @@ from asyncio import StreamReader, StreamReaderProtocol
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from node_runtime.clock import Clock, steady_ticks
 from node_runtime.bounded_log import bound_logs_in_background
+from node_runtime.clock import Clock, steady_ticks
 from node_runtime.ending import end_of_service
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter

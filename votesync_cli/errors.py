@@ -9,6 +9,8 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
+RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."
+
 
 class VotesyncError(Exception):
     """Base of all errors that a verb may raise; `verbs.py` prints them."""

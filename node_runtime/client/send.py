@@ -64,7 +64,9 @@ async def send_lines(order: Order, lines: AsyncIterator[str], report: Report) ->
                 history.begin(client.last_seq + 1, None)
             complete = await _post_lines(order, client, lines, report, limit)
     except (TimeoutError, ClientProtocolError, OutcomeUnknownError) as error:
-        code, why = "unknown", str(error) or f"no ack in {order.timeout:g} s; is a majority of the nodes running?"
+        question = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
+        code = "unknown"
+        why = str(error) or f"no ack in {order.timeout:g} s; {question}"
         if isinstance(error, TimeoutError) and client.turned_away is not None:
             code, why = client.turned_away
         reply = {"ok": False, "session": order.session, "code": code, "error": why, "retry": True}

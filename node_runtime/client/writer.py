@@ -146,7 +146,7 @@ class Writer:
         if self.session.turned_away is not None:
             return self.session.turned_away[1]
         if self.session.is_ready:
-            return "the nodes have no majority, or are busy"
+            return "the nodes have no majority, or are busy; if a majority is gone for good, see `votesync recover`"
         return "no node answers"
 
     # --- calls ---

@@ -22,7 +22,7 @@ from votesync_cli.actions.input_lines import given_lines
 from votesync_cli.actions.sending import LineBatch, Route, next_to_nodes, over_the_network
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import RECOVER_HINT, UsageError
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.result import Answer, plural
 
@@ -120,6 +120,8 @@ def receipts(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) 
     errors = [f"{_name_message(ack)}: {_describe_failure(ack)}" for ack in acks if not ack.get("ok")]
     if any("byte" in ack for ack in acks):
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
+    if any(ack.get("code") == "no_quorum" for ack in acks):
+        errors.append(RECOVER_HINT)
     missing = asked - len(written)
     if missing:
         errors.append(f"{missing} of {plural(asked, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")

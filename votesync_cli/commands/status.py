@@ -9,6 +9,7 @@ from votesync_cli.common import Common
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.errors import RECOVER_HINT
 from votesync_cli.flags import TimeoutOption
 from votesync_cli.result import Answer, Table
 from votesync_cli.votes.text import damaged_part, nodes_text
@@ -37,7 +38,7 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     if any(node.status is not None and "role" not in node.status for node in nodes):
         notes.append("These nodes do not say more. To see their roles and progress, let them answer `status` (docs/NODES.md).")
     if 2 * healthy <= len(nodes) and all(node.get("leader") is None for node in nodes):
-        notes.append("If a majority of the nodes is gone for good, see `votesync recover`.")
+        notes.append(RECOVER_HINT)
     notes += [warning] if warning else []
     return Answer((table, *notes), [_row(project, node) for node in nodes], 0 if 2 * healthy > len(nodes) else 1)
 

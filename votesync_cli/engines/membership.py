@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.polling import POLL, ticks, wait_until
-from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
+from votesync_cli.errors import RECOVER_HINT, CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
@@ -130,9 +130,10 @@ def converge(
             if isinstance(heir := step.request.get("node"), int):
                 unfit = unfit | {heir} if objection else set()
         check()
+    hint = "Run the command again to continue, or allow more time with --timeout."
     raise TimedOut(
         f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).",
-        "Run the command again to continue, or allow more time with --timeout.",
+        hint if members is not None else f"{hint} {RECOVER_HINT}",
     )
 
 

@@ -14,7 +14,7 @@ from votesync_cli.engines.node_status import ask_nodes
 from votesync_cli.engines.plan import Operation, rollback
 from votesync_cli.engines.polling import ticks
 from votesync_cli.engines.readiness import beyond_repair, obstacles
-from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.errors import RECOVER_HINT, CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
@@ -107,7 +107,7 @@ class Rollout:
         reason = f" ({waiting[0].why.rstrip('.')})" if waiting[0].lack == "answer" else ""
         hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
         if all(node.get("leader") is None for node in nodes):
-            hint += " If a majority of the nodes is gone for good, see `votesync recover`."
+            hint += f" {RECOVER_HINT}"
         raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
 
     def check_alive(self, role: str) -> None:
