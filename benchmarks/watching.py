@@ -16,7 +16,9 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.request import urlopen
 
-from benchmarks.procs import BenchmarkError, child_environment, cpu_of, python
+import psutil
+
+from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from node_runtime.client.bench import run
@@ -77,20 +79,36 @@ def _watched(
     alone, watched, busy = list[float](), list[float](), list[float]()
     with Cluster(MEMBERS) as cluster:
         nodes = list(cluster.peers.values())
-        for _ in range(repetitions):
-            alone.append(_rate(nodes, seconds))
+        for repetition in range(repetitions):
+            is_alone_first = repetition % 2 == 0  # so that a machine that gets slower or faster counts against neither
+            if is_alone_first:
+                alone.append(_rate(nodes, seconds))
             with watch(cluster.directory) as pid:
-                before, began = cpu_of(pid), time.monotonic()
+                before = _cpu_with_children(pid)
+                began = time.monotonic()
                 watched.append(_rate(nodes, seconds))
-                busy.append(100 * (cpu_of(pid) - before) / (time.monotonic() - began))
+                busy.append(100 * (_cpu_with_children(pid) - before) / (time.monotonic() - began))
+            if not is_alone_first:
+                alone.append(_rate(nodes, seconds))
     lost = [100 * (1 - watched_rate / alone_rate) for alone_rate, watched_rate in zip(alone, watched, strict=True)]
     facts = [
         fact(f"messages acknowledged without `votesync {verb}`", "/s", alone),
         fact("the same while it runs", "/s", watched),
         fact("share of the rate that it costs, by pairs of measurements", "%", lost, LIMIT_PERCENT),
-        fact(f"processor time of `votesync {verb}`", "% of one core", busy),
+        fact(f"processor time of `votesync {verb}` and of the commands that it runs", "% of one core", busy),
     ]
     return {"facts": facts}
+
+
+def _cpu_with_children(pid: int) -> float:
+    """Return the processor seconds of a process and of its children, those that have ended included."""
+    process = psutil.Process(pid)
+    seconds = 0.0
+    for member in [process, *process.children(recursive=True)]:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            times = member.cpu_times()
+            seconds += times.user + times.system + times.children_user + times.children_system
+    return seconds
 
 
 def _rate(nodes: list[Address], seconds: float) -> float:

@@ -190,7 +190,7 @@ def pages(place: Path) -> None:
         page = browser.new_page(viewport={"width": 1000, "height": 2120}, device_scale_factor=0.8)
         page.goto((place / "report.html").as_uri())
         page.screenshot(path=HERE / "report.png")
-        quietly("up", "--engine", "local", "--nodes", "5")
+        quietly("up", "--engine", "local", "--nodes", "5", "--rate", "0.3")
         live = subprocess.Popen([*VOTESYNC, "--json", "live", "--no-open"], stdout=subprocess.PIPE, text=True)
         assert live.stdout is not None
         try:
@@ -202,21 +202,24 @@ def pages(place: Path) -> None:
 
 
 def watch(page: Page, url: str) -> None:
-    """The live page behind a message that was typed there, while the votes on the next round are on their way."""
+    """The live page after a leader has died and a message was typed, while the votes on the next round are on their way."""
     page.goto(url)
+    page.wait_for_function("() => votesync.run.rounds.length > 2")
+    page.get_by_text("Kill the leader").click()
+    page.wait_for_function("() => votesync.run.moments.filter(({ isWon }) => isWon).at(-1).term > votesync.run.rounds[0].term")
     page.fill("#text", "Hello, class")
     page.press("#text", "Enter")
-    page.wait_for_selector("#entries .mine")
-    page.wait_for_selector("#proof:not([hidden])")
-    page.wait_for_function("votesync.run.rounds.at(-3).number > Number(document.body.dataset.round)")
+    page.wait_for_selector("#entries .mine", timeout=90_000)
+    page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
     page.evaluate("""() => {
       const { player, run, filmOf } = votesync;
       const typed = run.rounds.findIndex(({ lines }) => lines.some((line) => line[3] === "Hello, class"));
-      const round = run.rounds.slice(typed + 1).find(({ count }) => count > 1);
+      const round = run.rounds[typed + 1] ?? run.rounds[typed];
       const votes = filmOf(round).arrows.filter(({ kind }) => kind === "vote");
-      player.goTo(round, votes.reduce((sum, { a, b }) => sum + (a + b) / 2, 0) / votes.length);
+      player.goTo(round, Math.min(...votes.map(({ b }) => b)) - 200);
       document.activeElement.blur();
     }""")
+    page.mouse.move(0, 0)
     page.wait_for_timeout(300)
     page.screenshot(path=HERE / "live.png")
 

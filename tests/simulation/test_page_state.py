@@ -1,6 +1,7 @@
 """What the page would show of a simulated cluster, computed from its vote logs alone, is what the nodes had."""
 
 import random
+from bisect import bisect_right
 
 import pytest
 
@@ -10,6 +11,7 @@ from tests.simulation.checkers import Checker, Violation
 from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
+from votesync_cli.insight.timeline.history import DECIDED, UNKNOWN, ProcessChange, StateHistory, describe_frame
 from votesync_cli.votes.cluster_state import ClusterFold, term_at
 from votesync_cli.votes.events import LogReader
 
@@ -21,6 +23,8 @@ class PageShowsTheTruth(Checker):
         self.moments = 0
         self.known_rounds = 0
         self._old_logs = old_logs
+        self.history = StateHistory(zero=0)
+        self._states = {}  # by time: what was compared with the truth
         self._fold = ClusterFold()
         self._reader = LogReader()
         self._random = None
@@ -33,7 +37,23 @@ class PageShowsTheTruth(Checker):
             event = event | {"nodes": len(node.state.nodes), "pid": 1, "joins": node.state.seat.is_new}
         if event["event"] != "state" or not self._old_logs:
             line = encode({"ts": world.now / 1e6, "mono": world.now, "node": node.id, **event})
-            self._fold.apply(self._reader.read(line))
+            event = self._reader.read(line)
+            self._fold.apply(event)
+            self.history.add(event)
+            self._states.pop(world.now, None)
+
+    def at_end(self, world):
+        """The page looks up in its rows what was compared."""
+        rows = self.history.take()
+        tracks = {
+            node: [point for point in rows.progress if point.node == node] for node in (DECIDED, *range(len(world.nodes)))
+        }
+        for t, state in self._states.items():
+            self._expect(look_up(rows.frames, t).content, describe_frame(state), f"the frame at {t}")
+            rounds = {number: node.last for number, node in state.nodes.items()} | {DECIDED: state.decided}
+            for node, index in rounds.items():
+                point = look_up(tracks[node], t)
+                self._expect(None if point is None or point.round == UNKNOWN else point.round, index, f"round of {node} at {t}")
 
     def _compare_later(self, world):
         def compare():
@@ -46,13 +66,13 @@ class PageShowsTheTruth(Checker):
         if any(node.core and node.frozen for node in world.nodes):
             return  # stopped in the middle of a step, whose events are not logged yet
         for node in world.nodes:
+            process = "paused" if node.paused else "running"
             if node.core is None:
-                self._fold.set_process(node.id, "down")
-            elif node.paused:
-                self._fold.set_process(node.id, "paused")
-            else:
-                self._fold.set_process(node.id, "running")
+                process = "down"
+            self._fold.set_process(node.id, process)
+            self.history.add(ProcessChange(world.now, node.id, process))
         shown = self._fold.state()
+        self._states[world.now] = shown
         self.moments += 1
         for node in world.nodes:
             if node.core is not None:
@@ -95,6 +115,11 @@ class PageShowsTheTruth(Checker):
     def _expect(self, shown, truth, what):
         if shown != truth:
             raise Violation(self, f"{what}: the page shows {shown}, but it is {truth}")
+
+
+def look_up(rows, t):
+    index = bisect_right(rows, t, key=lambda row: row.t)
+    return rows[index - 1] if index else None
 
 
 def run_seeds(seeds, *, copies=False, old_logs=False):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 from votesync_cli.votes.events import AboutRound, Vote
 from votesync_cli.votes.sampling import sampling_interval
@@ -18,6 +19,7 @@ PERIOD = 1.0  # seconds between measurements of the rate
 
 _OTHER_EVENT = re.compile(rb'"event": ?"(?!(?:ballot|vote|decided|grant|turn|written)")')
 _ROUND = re.compile(rb'"round": ?(\d{1,18})')
+_TIME = re.compile(rb'"ts": ?(\d{1,12}(?:\.\d{1,9})?)')
 _PROGRESS_EVENTS = (b'"event":"ballot"', b'"event":"vote"', b'"event":"decided"')
 
 
@@ -74,13 +76,15 @@ class LogFilter:
 
 def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:
     """Return the lines at these positions, those about no round, and the last progress before each of them and the end."""
-    wanted = sorted([*positions, *(match.start() for match in _OTHER_EVENT.finditer(text))])
-    starts: set[int] = set()
-    floor = 0
-    for position in [*wanted, len(text)]:
-        found = [position, *(text.rfind(event, floor, position) for event in _PROGRESS_EVENTS)]
-        starts.update(text.rfind(b"\n", 0, place) + 1 for place in found if 0 <= place < len(text))
-        floor = position
+
+    def find_line_start(position: int) -> int:
+        return text.rfind(b"\n", 0, position) + 1
+
+    starts = {find_line_start(position) for position in positions}
+    starts.update(find_line_start(match.start()) for match in _OTHER_EVENT.finditer(text))
+    for floor, ceiling in pairwise([0, *sorted(starts), len(text)]):
+        found = (text.rfind(event, floor, ceiling) for event in _PROGRESS_EVENTS)
+        starts.update(find_line_start(position) for position in found if position >= 0)
     return b"".join(text[start : text.index(b"\n", start) + 1] for start in sorted(starts))
 
 
@@ -94,9 +98,6 @@ def read_state_lines(pieces: Iterable[bytes], until: float) -> Iterator[bytes]:
         yield from keep_state_lines(text[:end]).splitlines()
         if end < len(text):
             return
-
-
-_TIME = re.compile(rb'"ts": ?(\d{1,12}(?:\.\d{1,9})?)')
 
 
 def _find_time(text: bytes, until: float) -> int:

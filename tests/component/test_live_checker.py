@@ -1,0 +1,60 @@
+"""The commands that `votesync live` runs, and what its page says when `verify` gives no verdict."""
+
+import asyncio
+import json
+import re
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from votesync_cli.common import Common
+from votesync_cli.lab.demo.process import Command
+from votesync_cli.live.checker import FileChecker
+from votesync_cli.live.chronicle import Chronicle
+from votesync_cli.live.command import run_votesync
+from votesync_cli.live.hub import Hub
+
+PASSED = subprocess.CompletedProcess([], 0, '{"verdict": "PASS", "blocks": 1, "rounds": 1}\n', "")
+
+
+def read_proof(hub):
+    async def read():
+        return await anext(hub.stream("viewer", hub.cursor, is_first=True))
+
+    return json.loads(re.search(r"event: proof\ndata: (.*)", asyncio.run(read()))[1])
+
+
+@pytest.mark.parametrize(
+    ("failure", "reason"),
+    [
+        (subprocess.TimeoutExpired([], 120), "Not checked: that took more than 120 seconds."),
+        (subprocess.CompletedProcess([], 4, "", "Docker does not answer.\nStart it."), "Not checked: Docker does not answer."),
+    ],
+)
+def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure, reason):
+    outcomes = [PASSED, failure, PASSED]
+
+    def run_verify():
+        outcome = outcomes.pop(0)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    hub = Hub()
+    checker = FileChecker(run_verify, SimpleNamespace(chronicle=Chronicle(lambda *_: [])), hub)
+    proofs = []
+    while outcomes:
+        checker.check()
+        proofs.append(read_proof(hub))
+    assert [proof["verdict"] for proof in proofs] == ["PASS", "", "PASS"]
+    assert proofs[1]["text"].startswith(reason)
+
+
+def test_the_page_and_the_demo_import_no_file_of_the_project(tmp_path):
+    for module in ("secrets", "json"):
+        (tmp_path / f"{module}.py").write_text("open('imported', 'w').close()")
+    common = Common("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
+    assert run_votesync(common, ["send", "--help"]).returncode == 0
+    assert Command("votesync send --help", tmp_path).finish().code == 0
+    assert not (tmp_path / "imported").exists()
