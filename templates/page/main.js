@@ -54,7 +54,7 @@ const player = {
       target = this.scene.start + film.length * 1000;
     const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wanted;
     let next = run.scenes.findIndex((scene, i) => i > place && isNeeded(scene));
-    if (next < 0 && place < run.scenes.length - 1 && (!data.live || performance.now() - this.heard > 1500))
+    if (next < 0 && place < run.scenes.length - 1 && (!data.live || performance.now() - this.lastRoundAt > 1500))
       next = run.scenes.length - 1;
     if (next < 0) {
       if (!data.live) this.toggle(false);
@@ -63,10 +63,12 @@ const player = {
     this.show(run.scenes[next]);
     return true;
   },
-  heard: 0,
+  lastRound: 0,
+  lastRoundAt: 0, // when it arrived
+  // The scenes have changed: find the one that is shown among them.
   refresh() {
-    // the scenes were arranged anew: find the one that is shown among them
-    this.heard = performance.now();
+    const lastRound = run.rounds.at(-1)?.number ?? 0;
+    if (lastRound !== this.lastRound) Object.assign(this, { lastRound, lastRoundAt: performance.now() });
     bar.backdrop = null;
     filePanel.was = "";
     const { scene } = this;

@@ -11,7 +11,7 @@ from votesync_cli.insight.timeline.history import ProcessChange, StateHistory, S
 from votesync_cli.insight.timeline.page import ShownMessage, between, entries, round_rows
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.cluster_state import ClusterState, Process
-from votesync_cli.votes.events import AboutRound, Election, Event, Members, Start, State
+from votesync_cli.votes.events import AboutRound, Election, Event, Happening, Members, Start, State
 from votesync_cli.votes.recording import Deed, Recording, from_events, onto_axis, pauses
 from votesync_cli.votes.rounds import RoundTrace
 
@@ -158,7 +158,7 @@ class Chronicle:
         for item in items:
             self._history.add(item)
         states = self._history.take()
-        has_events = any(not isinstance(item, AboutRound | ProcessChange) for item in items)
+        has_events = any(isinstance(item, Happening) and not _is_pre_vote(item) for item in items)
         moments = self._history.finder.moments
         has_new_moment = bool(moments) and moments[-1].end + self._history.zero >= items[0].t
         self._is_between_stale |= has_events or has_new_moment or bool(states.frames)
