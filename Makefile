@@ -22,7 +22,7 @@ BENCHES := $(VENV)/.votesync-benches
 CHECKS := lint types imports form
 SUITES := unit released scenarios simulation component e2e
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests crashes sim 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -31,7 +31,7 @@ ENGINE ?= auto
 JOBS ?= 2
 BENCH ?= all
 
-.PHONY: help venv demo check $(CHECKS) test $(SUITES) long long-tests crashes sim sim-long mutants fuzz soak pictures bench clean
+.PHONY: help venv demo check $(CHECKS) test $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-12s%s\n", $$1, $$2 }' \
@@ -110,6 +110,9 @@ sim: $(TESTS) ## Simulate 2,000 seeds, or replay one: make sim SEED=7 (COPIES=1:
 sim-long: SEEDS ?= $(shell date +%s)000:
 sim-long: $(TESTS) ## Simulate new seeds for a while: make sim-long FOR=600 JOBS=2 SEEDS=100000:
 	@$(BIN)/python -m tests.simulation --for $(or $(FOR),600) --jobs $(JOBS) --seeds $(SEEDS)
+
+verdicts: $(TESTS) ## Check the three laws of verify on 5,000 simulated runs, or on some: make verdicts SEEDS=7:8
+	@$(BIN)/python -m tests.simulation.verdicts --jobs $(JOBS) $(if $(SEEDS),--seeds $(SEEDS))
 
 mutants: $(TESTS) ## Break one rule after the other to see what notices; QUICK=1 simulates only what no test notices
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)

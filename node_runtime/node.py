@@ -65,6 +65,8 @@ _block_of = attrgetter("block")
 class Node:
     """One running node; `start` opens its ports, `close` closes them. Gateway, transport and admin socket call it."""
 
+    _log_line = 0  # the number of the last event of this process, so that readers of the vote log notice a missing one
+
     def __init__(
         self,
         config: NodeConfig,
@@ -337,6 +339,8 @@ class Node:
         """One event for the vote log."""
         wall, ticks = self._stamp or (self._clock.wall(), self._clock.steady())
         event.setdefault("term", self._core.state.term)
+        self._log_line += 1
+        event["line"] = self._log_line
         self._events.append({"ts": round(wall, 6), "mono": ticks, "node": self._config.node, "event": ""} | event)
 
     # --- the pump ---

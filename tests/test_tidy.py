@@ -61,14 +61,17 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/insight/timeline/moments": {"msgspec"},  # the same
     "votesync_cli/verify/vote_evidence": {"msgspec"},  # a parser is pure
     "votesync_cli/verify/history": {"msgspec"},  # the same
-    "votesync_cli/verify/check": {"time"},  # to say how long it took
-    "votesync_cli/verify/rules_journal": {  # the one module that reads the nodes' journals
+    "votesync_cli/verify/check": {"time", "os", "tempfile"},  # how long it took, the size of the file, an empty one
+    "votesync_cli/verify/rules_journal": {"os"},  # the size of the file
+    "votesync_cli/verify/journal_evidence": {  # the one module that reads the nodes' journals
         "os",
         "node_runtime.platform",
         "node_runtime.disk.frames",
         "node_runtime.disk.replay",
         "node_runtime.disk.storage",
         "node_runtime.disk.checkpoint_files",
+        "node_runtime.disk.data_dir",
+        "node_runtime.disk.term_file",
     },
     "votesync_cli/verify/mending": {"codecs", "tempfile"},  # a copy that came another way is judged from a mended one
     "votesync_cli/verify/self_test": {"tempfile"},  # damages copies of a file to see that the damage is found

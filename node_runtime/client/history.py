@@ -9,7 +9,8 @@
     {"event":"done","session","acked","unknown","failed","complete","mono","ts"}
 
 `mono` is CLOCK_MONOTONIC in whole microseconds, comparable between histories with the same `boot`. An `ok` may follow
-an `unknown`, when a client that was stopped goes on: the last word counts.
+an `unknown`, when a client that was stopped goes on: the last word counts. `begin`, `ok`, `fail` and `done` also have `line`,
+their own line number in the file, by which `verify` knows that no line before them is missing.
 """
 
 from __future__ import annotations
@@ -29,6 +30,8 @@ from node_runtime import platform
 from node_runtime.client.history_limit import MAX_BYTES, trim_history
 
 _PAUSE_S = 0.1
+_NUMBERED = ("begin", "fail", "done")
+_CHUNK = 1024 * 1024
 
 
 def now_mono() -> int:
@@ -68,16 +71,19 @@ class History:
         _drop_torn_line(self._descriptor)
         self.size = os.fstat(self._descriptor).st_size
         self._lines: list[str] = []
+        self._flushed_lines = _count_lines(self._descriptor, self.size)
         self._is_due = False
         self._trim_at = self.max_bytes
 
-    def begin(self, first: int, last: int | None) -> None:
+    def begin(self, first: int, last: int | None, *, exclusive: bool = False) -> None:
         """A batch starts, or goes on after a restart; `last` is None where nobody knows how many will come.
 
+        `exclusive` states that no other client ever writes under this session's name.
         If an earlier `done` were the last line after a power cut, all later messages would look invented: so this is fsynced.
         """
         continues = first > 1 or self.size > 0
-        self._note({"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": time.time()}, now_mono())
+        event = {"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": time.time()}
+        self._note(event | {"exclusive": True} if exclusive else event, now_mono())
         self.flush()
         if continues:
             with contextlib.suppress(OSError):  # a history that cannot be fsynced is no reason to send nothing
@@ -104,7 +110,8 @@ class History:
     def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None:
         """Acknowledged."""
         where = f'"round":{"null" if index is None else index},"offset":{"null" if offset is None else offset}'
-        self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{where},"mono":{mono}}}\n')
+        line = self._flushed_lines + len(self._lines) + 1
+        self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{where},"mono":{mono},"line":{line}}}\n')
 
     def fail(self, seq: int, code: str, mono: int) -> None:
         """Refused for ever."""
@@ -126,6 +133,7 @@ class History:
         Raises: OSError that names the file, for a full disk after `patience_s`.
         """
         lines, self._lines = self._lines, []
+        self._flushed_lines += len(lines)
         self._is_due = False
         data = memoryview("".join(lines).encode())
         self.size += len(data)
@@ -160,6 +168,8 @@ class History:
 
     def _note(self, event: dict[str, Any], mono: int) -> None:
         line = {"event": event.pop("event"), "session": self.session, **event, "mono": mono}
+        if line["event"] in _NUMBERED:
+            line["line"] = self._flushed_lines + len(self._lines) + 1
         self._lines.append(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n")
 
 
@@ -207,6 +217,10 @@ def read_events(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
             continue
         if isinstance(event, dict):
             yield event
+
+
+def _count_lines(descriptor: int, size: int) -> int:
+    return sum(platform.read_at(descriptor, _CHUNK, start).count(b"\n") for start in range(0, size, _CHUNK))
 
 
 def _drop_torn_line(descriptor: int) -> None:

@@ -70,8 +70,7 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
         for seq in range(1, 19)
     ]
     verdicts = {verdict.rule: verdict for verdict in verified(tmp_path, blocks).verdicts}
-    assert verdicts["no-loss"].status is Status.PASS
-    assert verdicts["no-loss"].detail.startswith("10 ")
+    assert str(verdicts["no-loss"].coverage) == "10 of 18 messages"
     assert verdicts["no-invention"].status is Status.NOT_CHECKED
     assert "up to 64 MB in all" in verdicts["no-invention"].needs
     del blocks[8]

@@ -1,56 +1,72 @@
-"""`votesync verify` judges the vote logs of each simulated run. The other checkers know better, so a FAIL is its mistake."""
+"""The three laws of `verify` (see `verdicts/laws.py`) on a few runs; `make verdicts` checks 5,000."""
 
-import random
-from collections import defaultdict
+import shutil
+import subprocess
+import sys
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 import pytest
 
-from node_runtime.protocol.votelog import encode
-from tests.simulation.checkers import Checker, Violation
-from tests.simulation.plan import Plan
-from tests.simulation.runner import run_plan
-from tests.simulation.world import World
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.verdict import Status
-from votesync_cli.verify.vote_evidence import load_votes
+from tests.simulation.verdicts.laws import check_seeds
+
+ROOT = Path(__file__).resolve().parents[2]
 
 
-class NoFalseVerdict(Checker):
-    """`majority` and `one-writer` never fail, though each killed process loses up to three of its last lines."""
-
-    def __init__(self):
-        self._logs = defaultdict(list)
-
-    def on_trace(self, world, node, event):
-        log = self._logs[node.id]
-        if event["event"] == "start":
-            event = event | {"nodes": len(node.state.nodes), "joins": node.state.seat.is_new}
-            for _ in range(random.Random(f"{world.plan.seed} {len(log)}").randrange(4)):
-                if log and log[-1]["event"] != "start":
-                    log.pop()
-        log.append({"ts": world.now / 1e6, "mono": world.now, "node": node.id, **event})
-
-    def at_end(self, world):
-        votes = load_votes(encode(event) for log in self._logs.values() for event in log)
-        with TemporaryDirectory() as directory:
-            file = Path(directory, "output.txt")
-            file.write_bytes(world.truth.file)
-            for verdict in check(file, Evidence(votes=votes)).verdicts:
-                if verdict.rule in ("majority", "one-writer") and verdict.status is Status.FAIL:
-                    raise Violation(self, f"{verdict.rule}: {verdict.counterexample.what}")
+@pytest.mark.parametrize("first", [0, 1])
+def test_the_laws_hold(first):
+    outcome = check_seeds(range(first, 132, 7))  # each corruption, with and without copies and complete histories
+    assert outcome.broken == []
+    assert min(outcome.counts[name] for name in ("law 1", "law 2", "law 3", "fully checked with complete evidence")) >= 5
 
 
-@pytest.mark.parametrize(
-    ("seeds", "copies"),
-    [
-        pytest.param([763], False, id="a late grant reaches the next process"),
-        pytest.param([54], True, id="a disk is lost without a word"),
-        pytest.param(range(150), False, id="many", marks=pytest.mark.long),
-        pytest.param(range(100), True, id="many with copies", marks=pytest.mark.long),
-    ],
-)
-def test_verify_finds_nothing_in_a_run_that_kept_every_promise(seeds, copies):
-    results = (run_plan(Plan.draw(seed, copies=copies), lambda plan: World(plan, [NoFalseVerdict()])) for seed in seeds)
-    assert {result.plan.seed: result.text for result in results if result.broken} == {}
+class Mutant(NamedTuple):
+    """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
+
+    law: int
+    file: str
+    old: str
+    new: str
+
+
+MUTANTS = {
+    "a round without a ballot is a violation": Mutant(
+        1, "rules_votes.py", "self._uncovered.append(first)", "return 'was not voted on'"
+    ),
+    "a line that is read twice is a second grant": Mutant(
+        1, "vote_evidence.py", "setdefault(key, granted) != granted", "setdefault(key, granted) is not granted"
+    ),
+    "a finished history covers its whole session": Mutant(1, "matching.py", "return self.history.is_exclusive and ", "return "),
+    "line numbers of a history are ignored": Mutant(1, "history.py", "if number != self._line and", "if False and"),
+    "a missing journal counts as a whole one": Mutant(
+        1, "rules_journal.py", "if not is_known or not voters <= whole:", "if False:"
+    ),
+    "a damaged journal is taken for a short one": Mutant(
+        2, "rules_journal.py", "if journal.damage]\n        culprit", "if False]\n        culprit"
+    ),
+    "bytes after the last decided round are accepted": Mutant(
+        2, "rules_journal.py", "self._check_undecided(last + 1, end)", "pass"
+    ),
+    "a second start forgets the evidence before it": Mutant(
+        3,
+        "vote_evidence.py",
+        "            recreation.on_start(event)\n",
+        "            book = VoteBook() if event['node'] in recreation.had_rounds else book\n",
+    ),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_defect_of_the_checker_breaks_a_law(tmp_path, name):
+    mutant = MUTANTS[name]
+    shutil.copytree(ROOT / "votesync_cli", tmp_path / "votesync_cli", ignore=shutil.ignore_patterns("__pycache__"))
+    path = tmp_path / "votesync_cli" / "verify" / mutant.file
+    source = path.read_text("utf-8")
+    assert source.count(mutant.old) == 1, "the code has changed: update the mutant"
+    path.write_text(source.replace(mutant.old, mutant.new), "utf-8")
+    program = f"import runpy, sys; sys.path.insert(1, {str(ROOT)!r}); "  # after the directory with the mutant
+    program += "runpy.run_module('tests.simulation.verdicts', run_name='__main__')"
+    words = [sys.executable, "-c", program, "--seeds", "0:400", "--jobs", "1", "--until", str(mutant.law)]
+    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert f"breaks law {mutant.law}:" in done.stdout, done.stdout + done.stderr

@@ -38,7 +38,7 @@ def trial(directory, data, *messages):
 
 
 def _history(session, messages):
-    lines = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0}]
+    lines = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0, "exclusive": True}]
     for one in messages:
         if one.session == session:
             about = {"session": session, "seq": one.seq}
@@ -49,4 +49,4 @@ def _history(session, messages):
                 for mono, node in rest
             ]
             lines += [{"event": "ok", **about, "mono": one.answered}] if one.answered is not None else []
-    return lines
+    return [*lines, {"event": "done", "session": session, "mono": 0}]

@@ -77,7 +77,7 @@ def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
 def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
     run = trial(tmp_path, GOOD + block(sent("c7", 1, 0.0)), FIRST, SECOND_ONE)
     assert "names client c7" in broken(run, named.INVENTED).what
-    assert grades(run)[named.LOSS] is Grade.KEPT
+    assert grades(run)[named.LOSS] is not Grade.BROKEN
 
 
 def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path):

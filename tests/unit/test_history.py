@@ -32,19 +32,32 @@ def test_the_format_is_the_documented_one(tmp_path):
     history.done(2, 1, 1, complete=True)
     history.close()
     begin, *middle, done = lines_of(path)
-    assert list(begin) == ["event", "session", "from", "to", "boot", "ts", "mono"]
+    assert list(begin) == ["event", "session", "from", "to", "boot", "ts", "mono", "line"]
     assert (begin["event"], begin["session"], begin["from"], begin["to"], begin["boot"]) == ("begin", "2", 1, 2, boot_id())
     assert isinstance(begin["mono"], int)
     assert middle == [
         {"event": "invoke", "session": "2", "seq": 1, "time": 368186, "text": 'say "é"', "node": 2, "mono": 1000},
         {"event": "invoke", "session": "2", "seq": 2, "time": 368187, "text": "b", "node": 2, "mono": 1001},
         {"event": "resend", "session": "2", "from": 1, "to": 2, "node": 4, "mono": 1002},
-        {"event": "ok", "session": "2", "seq": 1, "round": 12, "offset": 4410, "mono": 1003},
-        {"event": "ok", "session": "2", "seq": 2, "round": None, "offset": None, "mono": 1004},
-        {"event": "fail", "session": "2", "seq": 3, "code": "bad_text", "mono": 1005},
+        {"event": "ok", "session": "2", "seq": 1, "round": 12, "offset": 4410, "mono": 1003, "line": 5},
+        {"event": "ok", "session": "2", "seq": 2, "round": None, "offset": None, "mono": 1004, "line": 6},
+        {"event": "fail", "session": "2", "seq": 3, "code": "bad_text", "mono": 1005, "line": 7},
         {"event": "unknown", "session": "2", "seq": 4, "mono": 1006},
     ]
     assert (done["event"], done["acked"], done["unknown"], done["failed"], done["complete"]) == ("done", 2, 1, 1, True)
+
+
+def test_line_numbers_go_on_after_a_restart(tmp_path):
+    path = tmp_path / "h.jsonl"
+    for first in (1, 2):
+        history = History(path, "2")
+        history.begin(first, None)
+        history.invoke(first, 5, "a", 0, 1)
+        history.ok(first, 1, 0, 2)
+        history.close()
+        path.write_bytes(path.read_bytes() + b'{"event":"inv')
+    History(path, "2").close()
+    assert [line.get("line") for line in lines_of(path)] == [1, None, 3, 4, None, 6]
 
 
 def test_an_invoke_is_written_before_the_message_is_sent(tmp_path):

@@ -59,7 +59,10 @@ class Counts:
 
 @dataclass(frozen=True, slots=True)
 class ChaosResult:
-    """The verdict. `wrong` are violations, `doubts` make it inconclusive; `report` is the page of `verify`."""
+    """The verdict. `wrong` are violations, `doubts` make it inconclusive; `report` is the page of `verify`.
+
+    `summary` is what `verify` says in one sentence, including what it could not check.
+    """
 
     seed: int
     seconds: float
@@ -70,6 +73,7 @@ class ChaosResult:
     report: tuple[Part, ...]
     timeline: Table | None
     record: Path
+    summary: str = ""
 
     @property
     def verdict(self) -> str:
@@ -116,6 +120,7 @@ class ChaosResult:
             "wrong": list(self.wrong),
             "doubts": list(self.doubts),
             "record": str(self.record),
+            "summary": self.summary,
         }
 
 

@@ -35,7 +35,6 @@ from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer, Part, plural
 from votesync_cli.runs import recorder
 from votesync_cli.runs.case import Case
-from votesync_cli.verify.check import check
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
@@ -169,14 +168,15 @@ def _run(
     stuck = [f"{name} could not be restarted: {why}" for name, why in run.not_started.items()]
     unchecked = judge.unchecked(report) if project.links is None else []  # such nodes need not tell of their votes
     doubts = (*stuck, *doubts_of(outcomes, counts, len(project.clients), unchecked))
-    result = ChaosResult(seed, seconds, outcomes, counts, tuple(wrong), doubts, report.page, timeline, record)
+    result = ChaosResult(
+        seed, seconds, outcomes, counts, tuple(wrong), doubts, report.page, timeline, record, report.summary.text
+    )
     _keep(case, result)
     return result
 
 
 def _verified(case: Case) -> Report:
-    case.require_file()
-    report = check(case.file, case.evidence(keep_logs=True), case.size)
+    report = case.check(case.evidence(keep_logs=True))
     case.save_verdict("verify", report.to_json())
     return report
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -27,7 +28,6 @@ from votesync_cli.result import Answer
 from votesync_cli.runs import store
 from votesync_cli.runs.case import PATIENCE, Case, Overrides, open_case
 from votesync_cli.runs.locate import find_subject
-from votesync_cli.verify.check import check
 from votesync_cli.votes.recording import Recording
 
 HtmlOption = Annotated[
@@ -83,7 +83,9 @@ def report_on(case: Case) -> RunReport:
     people = clients(histories, recording.base) if histories else None
     order = OrderReader(histories, people.sends if people else {})
     file = project_files.from_here(case.file)  # readers of the report have other directories
-    verdict = check(file, evidence, case.size, observers=[order.feed]) if file.is_file() else None
+    verdict = None
+    with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
+        verdict = replace(case, file=file).check(evidence, observers=[order.feed])
     del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
     violations = locate_violations(scan.spells, scan.rounds_by_offset, verdict.to_json() if verdict else (), case.lines())

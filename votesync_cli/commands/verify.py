@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import sys
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -15,7 +17,7 @@ from votesync_cli.errors import UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKS
 from votesync_cli.result import Answer
-from votesync_cli.runs.case import PATIENCE, Overrides, open_case
+from votesync_cli.runs.case import PATIENCE, Case, Overrides, open_case
 from votesync_cli.runs.locate import find_subject
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
@@ -70,14 +72,16 @@ def verify(
         path.stat()  # fails if it does not exist
     subject = find_subject(common, run, target, needs_votes=False)
     with open_case(common, subject, overrides, target, PATIENCE) as case:
-        case.require_file()
+        if self_test or not (case.is_live or case.directory):
+            case.require_file()
         evidence = case.evidence()
-    if self_test and not case.file.is_file():
-        raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
     if self_test:
-        return selftest.self_test(case.file, evidence, case.size)
-    is_copy = target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir()
-    report = _checked_copy(common, case.file, evidence) if is_copy else _checked(common, case.file, evidence, case.size)
+        return _run_self_test(case, evidence)
+    if target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir():
+        report = _check_copy(common, case.file, evidence)
+    else:
+        with _show_progress(common, case.size) as progress:
+            report = case.check(evidence, progress)
     case.save_verdict("verify", report.to_json())
     return replace(report, is_strict=strict)
 
@@ -86,17 +90,27 @@ def verify(
 verify.__doc__ = "\n".join([inspect.cleandoc(verify.__doc__ or ""), "", "\b", *rules_help()])
 
 
-def _checked_copy(common: Common, file: Path, evidence: Evidence) -> Report:
+def _run_self_test(case: Case, evidence: Evidence) -> Report | Answer:
+    if not case.file.is_file():
+        raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
+    return selftest.self_test(case.file, evidence, case.size)
+
+
+def _check_copy(common: Common, file: Path, evidence: Evidence) -> Report:
     """Check a copy by what it says, whatever Windows, an editor or mail has done to it."""
     with mended(file) as (text, differences):
         note = f"This copy has {' and '.join(differences)}, and is judged by what it says." if differences else ""
         evidence = replace(evidence, notes=(*evidence.notes, note) if note else evidence.notes)
-        return replace(_checked(common, text, evidence, text.stat().st_size), file=str(file))
+        size = text.stat().st_size
+        with _show_progress(common, size) as progress:
+            return replace(check(text, evidence, size, progress), file=str(file))
 
 
-def _checked(common: Common, file: Path, evidence: Evidence, size: int) -> Report:
-    """Check the file; a large one with a progress bar, if somebody is looking."""
+@contextlib.contextmanager
+def _show_progress(common: Common, size: int) -> Iterator[Callable[[int], None] | None]:
+    """Yield a function that moves a progress bar, if the file is large and somebody is looking."""
     if size < LARGE or not common.redraw or not sys.stderr.isatty():
-        return check(file, evidence, size if file.is_file() else None)
+        yield None
+        return
     with typer.progressbar(length=size, label="Checking", file=sys.stderr) as bar:
-        return check(file, evidence, size, lambda done: bar.update(done - bar.pos))
+        yield lambda done: bar.update(done - bar.pos)

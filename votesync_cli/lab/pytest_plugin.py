@@ -67,25 +67,33 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
     cluster.close(keep=getattr(request.node, _FAILED, False))
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_runtest_call(item: pytest.Item) -> None:
-    """After a test that passes: fail it if the shared file breaks a rule.
-
-    pytest's own hook runs the test first, and skips this one if the test fails. A hook wrapper could fail a test only
-    with pluggy 1.1 or newer.
-    """
-    cluster = getattr(item, _CLUSTER, None)
-    if cluster is None or not _options(item).get("verify", True):
+@pytest.hookimpl(hookwrapper=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
+    """After a test that passes: fail it if the shared file breaks a rule."""
+    outcome: Any = yield
+    cluster = getattr(pyfuncitem, _CLUSTER, None)
+    if cluster is None or outcome.excinfo is not None or not _options(pyfuncitem).get("verify", True):
         return
-    from votesync_cli.errors import Inconclusive
+    from votesync_cli.errors import Inconclusive, VotesyncError
 
     try:
         report = cluster.verify()
     except Inconclusive:
         return  # nothing was written
+    except VotesyncError as error:
+        _fail(outcome, error)
+        return
     if report.failed:
-        pytest.fail(report.sentence, pytrace=False)
-    item.add_report_section("call", "votesync verify", report.sentence)
+        _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
+    else:
+        pyfuncitem.add_report_section("call", "votesync verify", report.sentence)
+
+
+def _fail(outcome: Any, error: BaseException) -> None:
+    """Fail a test from within a hook wrapper. Before pluggy 1.1 that is done by raising the error."""
+    if not hasattr(outcome, "force_exception"):
+        raise error
+    outcome.force_exception(error)
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
@@ -27,9 +27,11 @@ from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
 from votesync_cli.runs.sharing import own_files
-from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import journal_dirs
+from votesync_cli.verify.verdict import Report
 from votesync_cli.verify.vote_evidence import VoteBook, load_votes
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
@@ -81,6 +83,7 @@ def open_case(
                 engine, problems = None, [f"{what}: {error.message}" for what in needs]
             case = Case.live(subject, engine, overrides, file, patience)
             case.problems += problems
+            case.is_original = not subject.has_copies and not is_elsewhere(common, subject)
             yield case
 
 
@@ -102,6 +105,7 @@ class Case:
     run: store.Run | None = None
     directory: Path | None = None  # of a recorded run
     is_live: bool = False
+    is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
 
@@ -189,6 +193,21 @@ class Case:
             raise Inconclusive(f"There is no {self.file} yet.", "It appears with the first message: votesync send hello")
         self.file.stat()
 
+    def check(
+        self,
+        evidence: Evidence,
+        progress: Callable[[int], None] | None = None,
+        observers: Sequence[Callable[[BlockBatch], None]] = (),
+    ) -> Report:
+        """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
+        is_expected = self.is_live or evidence.recorded_size is not None  # a run may have been recorded without its file
+        if is_expected and not self.file.exists():
+            report = check_missing(self.file, evidence)
+            if report.failed:
+                return report
+        self.require_file()
+        return check(self.file, evidence, self.size if self.file.is_file() else None, progress, observers)
+
     def evidence(self, *, keep_logs: bool = False) -> Evidence:
         """Read what the file is checked against. `keep_logs`: they will be read again, and must not have changed by then."""
         notes = [*self.problems, *self.notes, *recovery_notes(self.history)]
@@ -201,7 +220,18 @@ class Case:
             notes.append(f"No vote logs: {error.message}")
         paths = files_in(self.history, "*.jsonl")
         histories = read_histories(paths, self.history_sizes) if paths else None
-        return Evidence(histories, votes if votes.events else None, self.journals, tuple(notes), self.copies, self.copy_sizes)
+        recorded = self.run if self.directory is not None else None
+        return Evidence(
+            histories,
+            votes if votes.events else None,
+            self.journals,
+            tuple(notes),
+            self.copies,
+            self.copy_sizes,
+            recorded_size=recorded.size if recorded and recorded.messages is not None else None,
+            is_running=recorded is not None or (isinstance(self.logs, ClusterLogs) and self.logs.is_growing),
+            is_original=self.is_original,
+        )
 
     def _vote_book(self, notes: list[str], keep_logs: bool) -> VoteBook:
         """A leader logs a round after it is written, so the logs of a running cluster get a moment to catch up."""

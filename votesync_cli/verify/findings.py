@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO, NamedTuple
 
 from votesync_cli.verify.reader import CHUNK, BlockBatch
-from votesync_cli.verify.verdict import Place
+from votesync_cli.verify.verdict import Coverage, Place
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,21 +32,30 @@ class Findings:
     what = ""
     places: tuple[Place, ...] = ()
     earlier: Earlier | None = None
+    hint = ""
 
-    def add(self, what: str, *places: Place, earlier: Earlier | None = None, count: int = 1) -> None:
+    def add(self, what: str, *places: Place, earlier: Earlier | None = None, count: int = 1, hint: str = "") -> None:
         """Add a violation (or `count` of one kind)."""
         if not self.count:
-            self.what, self.places, self.earlier = what, places, earlier
+            self.what = what
+            self.places = places
+            self.earlier = earlier
+            self.hint = hint
         self.count += count
 
 
 class Judged(NamedTuple):
-    """A rule's result: FAIL if there are findings; else NOT CHECKED if evidence is missing; else PASS."""
+    """What a rule has proven: violations, and how much of the run holds. Rules never choose their status; `check` does.
+
+    `needs` names the evidence for what is not covered. `damaged` names evidence that is at fault instead of the file.
+    """
 
     rule: str
     detail: str
     findings: Findings
+    coverage: Coverage
     needs: str = ""
+    damaged: str = ""
 
 
 def place_of(batch: BlockBatch, place: int) -> Place:
@@ -85,3 +94,14 @@ def names(items: Sequence[str], most: int = 3) -> str:
     """`a, b, c and 4 more`."""
     rest = len(items) - most
     return ", ".join(items[:most]) + (f" and {rest} more" if rest > 0 else "")
+
+
+def describe_missing_histories(sessions: Collection[bytes]) -> str:
+    """Name the histories that would cover the blocks of these sessions, and why they may be missing."""
+    if not sessions:
+        return "a block"
+    shown = names([text_of(name) or "(no name)" for name in sorted(sessions)])
+    which = f"the complete history of session {shown}" if len(sessions) == 1 else f"the complete histories of sessions {shown}"
+    if all(name.startswith(b"bench-") for name in sessions):
+        return f"{which} (`bench` writes them at its end, up to 64 MB in all, and none with --no-history)"
+    return f"{which} (`send --session` and the text protocol leave none)"

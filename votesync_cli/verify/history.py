@@ -1,7 +1,8 @@
 """Clients' histories as compact columns: what each session sent, when, through which nodes, and what was acknowledged.
 
-Any client may have written them (docs/PROTOCOL.md). Memory: 26 bytes a message, and its text and 8 bytes more where texts are
-not the messages' numbers. A client writes `invoke` before it sends, so a message without one was not sent.
+Any client may have written them (docs/PROTOCOL.md), and any part may be missing or be read twice. So each message has a
+`Proof`, which says how much its history is good for. Memory: 30 bytes per message, and its text and 8 bytes more where texts
+are not the messages' numbers.
 """
 
 from __future__ import annotations
@@ -11,10 +12,11 @@ import re
 from array import array
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from enum import IntEnum
 from itertools import accumulate
 from math import isfinite
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
@@ -22,11 +24,12 @@ from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
 from votesync_cli.jsonlines import json_object
-from votesync_cli.verify.findings import number_in
 from votesync_cli.verify.verdict import Place
 
-NEVER = 2**63 - 1  # no acknowledgement, or one from an unrelated clock
-_MOST_GAP = 1_000_000  # numbers of a session that somebody else may have used
+NEVER = 2**63 - 1  # no acknowledgement
+UNTIMED = NEVER - 1  # an acknowledgement whose time cannot be compared with that of the sending
+NO_CLOCK = 0  # the id of the clock of lines whose `begin` may be missing
+_MAX_GAP = 1_000_000  # numbers between two recorded messages of a session; a line beyond that is ignored
 _OBJECT = re.compile(rb'\{\s*"\w+"\s*:')
 
 _Int64 = Annotated[int, msgspec.Meta(ge=-NEVER, le=NEVER)]
@@ -45,6 +48,7 @@ class _Ok(msgspec.Struct, tag_field="event", tag="ok", gc=False):
     session: str
     seq: int
     mono: _Int64
+    line: int = 0
 
 
 _decode = msgspec.json.Decoder(_Invoke | _Ok).decode  # nearly all lines are one of these
@@ -67,6 +71,31 @@ class Version:
     failed: bool = False
 
 
+class Resend(NamedTuple):
+    """The messages with the numbers `first` to `last` were sent again."""
+
+    first: int
+    last: int
+    node: int
+    mono: str  # tells a second try from a second copy of the same line
+
+
+class Proof(IntEnum):
+    """What a history proves about the message with a certain number. Each level includes those before it."""
+
+    NOTHING = 0  # it may be in the file or not, and somebody else may have used the number
+    TEXT = 1  # its `invoke` and its `ok` are in one section, so this text is in the file under this number
+    EVERY_TRY = 2  # the section is numbered, so the block has the time and the node of a try that is recorded
+
+
+@dataclass(slots=True, eq=False)
+class Section:
+    """Lines of one file between which none is known to be missing. `is_numbered`: it is known that none is."""
+
+    clock: int  # of a session without a `begin` in this section
+    is_numbered: bool = False
+
+
 class SessionHistory:
     """The messages of one session; `index` 0 is the message with the number `first`. Times and clocks are in microseconds."""
 
@@ -77,38 +106,46 @@ class SessionHistory:
         self.nodes = array("B")
         self.invoked = array("q")
         self.acked = array("q")
+        self.clocks = array("i")  # the id of the clock of `invoked`; negative for a clock without a name
+        self.proofs = bytearray()
         self.failed: set[int] = set()
         self.late: set[int] = set()  # acknowledged after the file was measured
         self.versions: dict[int, list[Version]] = {}  # of numbers with several; the last one is what an answer is about
-        self.holes: set[int] = set()  # numbers that the history passes over
-        self.elsewhere: set[int] = set()  # those of them that a batch began behind: somebody else used the session
-        self.resends: list[tuple[int, int, int]] = []  # first index, last index, node
-        self.boots: list[tuple[int, str]] = []  # index from which on `invoked` is of this boot's clock
-        self.zeros: list[tuple[int, int]] = []  # the same, with the Unix microseconds at the zero of that clock
-        self.is_open = True  # more may have been sent than the history tells
+        self.holes: set[int] = set()  # numbers without an `invoke`
+        self.resends: set[Resend] = set()
+        self.zeros: list[tuple[int, int]] = []  # index from which on a clock is used, and its zero in Unix microseconds
+        self.highest_acked = 0  # the file has at least so many blocks of this session
+        self.is_exclusive = False  # no other client writes under this name
+        self._ended_at: int | None = None  # the highest number that was known at a `done`
         self._begun = first
+        self._clock = NO_CLOCK
+        self._section: Section | None = None
+        self._section_start = 0  # the messages from this index on were invoked in the current section
+        self._invoked_again: set[int] = set()  # and so were these
         self._blob = bytearray()
         self._ends: array[int] | None = None  # None as long as each text is its number
+        self._filled: dict[int, bytes] = {}  # the texts of former holes
         self._places: dict[tuple[int, bytes], list[int]] | None = None
 
     def __len__(self) -> int:
         return len(self.times)
+
+    @property
+    def last(self) -> int:
+        """The number of the last recorded message."""
+        return self.first + len(self) - 1
+
+    @property
+    def is_open(self) -> bool:
+        """Whether its client may have sent more after the last recorded message."""
+        return self._ended_at is None or max(self._begun - 1, self.last, self.highest_acked) > self._ended_at
 
     def texts(self, start: int, end: int) -> Iterable[bytes]:
         """The texts of messages [start, end)."""
         if self._ends is None:
             return map(b"%d".__mod__, range(self.first + start, self.first + end))
         ends = self._ends
-        return (bytes(self._blob[ends[place] : ends[place + 1]]) for place in range(start, end))
-
-    def is_counting(self) -> bool:
-        """Whether the client's texts count its messages, so that those in the file have to, as well."""
-        if self._ends is None:
-            return True
-        numbers = (number_in(text) for text in self.texts(0, len(self)))
-        firsts = {None if number is None else number - index for index, number in enumerate(numbers) if index not in self.holes}
-        is_whole = self.first == 1 and not self.holes
-        return firsts <= {self.first} or (is_whole and len(firsts) == 1 and None not in firsts)
+        return (self._filled.get(index) or bytes(self._blob[ends[index] : ends[index + 1]]) for index in range(start, end))
 
     def sent(self, index: int) -> SentMessage:
         """One message."""
@@ -118,13 +155,14 @@ class SessionHistory:
         """Whether this was ever sent under the number."""
         return self.sent(index) == sent or any(version.sent == sent for version in self.versions.get(index, ()))
 
+    def acknowledged(self, index: int) -> SentMessage:
+        """Return the message that was acknowledged under a number."""
+        return next((version.sent for version in self.versions.get(index, ()) if version.acked), self.sent(index))
+
     def nodes_of(self, index: int) -> set[int]:
         """All nodes that the message was sent to."""
-        return {self.nodes[index], *(node for first, last, node in self.resends if first <= index <= last)}
-
-    def boot_of(self, index: int) -> str:
-        """The boot of the clock that `invoked` was read from."""
-        return next((boot for start, boot in reversed(self.boots) if start <= index), "")
+        seq = self.first + index
+        return {self.nodes[index], *(resend.node for resend in self.resends if resend.first <= seq <= resend.last)}
 
     def find(self, time: int, text: bytes) -> list[int]:
         """The messages with this time and text. Memory: as many entries as there are messages, from the first call on."""
@@ -139,87 +177,115 @@ class SessionHistory:
                     places += [index] if index not in places else []
         return self._places.get((time, text), [])
 
-    # --- filling ---
-
-    def begin(self, first: int, boot: str, zero: int | None = None) -> None:
-        """A batch starts or continues; `zero`: Unix microseconds at the zero of its clock, None if unknown."""
-        self.is_open = True
-        self._begun = first
-        if not self.boots or self.boots[-1][1] != boot:
-            self.boots.append((len(self), boot))
-            if zero is not None:
-                self.zeros.append((len(self), zero))
-
-    def end(self) -> None:
-        """The client is done. If it began behind the last known message and sent nothing, those in between stay unknown."""
-        self.is_open = self._begun > self.first + len(self)
-
-    def invoke(self, event: _Invoke) -> None:
-        """A message is sent. Its number may have been used before, for the same message or another one."""
-        text, gap = event.text.encode(), event.seq - self.first - len(self.times)
-        if gap > _MOST_GAP:
-            return
-        self.is_open = True
-        if gap < 0:
-            self._invoke_again(event.seq - self.first, SentMessage(event.time, text), event.node)
-            return
-        if gap:
-            self._pass_over(gap, elsewhere=event.seq == self._begun)
-        self._append(event.time, text, event.node, event.mono)
-
-    def _invoke_again(self, index: int, sent: SentMessage, node: int) -> None:
-        if index in self.holes:
-            self.elsewhere.add(index)
-        if index in self.holes or index < 0:
-            return
-        self.resends.append((index, index, node))
-        versions = self.versions.get(index)
-        if versions is None:
-            if self.sent(index) == sent:
-                return
-            versions = [Version(self.sent(index), self.was_acked(index), index in self.failed)]
-            self.failed.discard(index)
-        latest = next((version for version in versions if version.sent == sent), Version(sent))
-        self.versions[index] = [*(version for version in versions if version is not latest), latest]
-
-    def ok(self, index: int, mono: int, is_late: bool) -> None:
-        """A message is acknowledged. The clock of another boot than that of its sending says nothing about the time."""
-        if not 0 <= index < len(self.acked):
-            return
-        if is_late and not self.was_acked(index):
-            self.late.add(index)
-        self.failed.discard(index)
-        if index in self.versions:
-            self.versions[index][-1].acked = True
-        since, boot = self.boots[-1]
-        if index < since and boot != self.boot_of(index):
-            mono = NEVER - 1
-        if mono < self.acked[index]:
-            self.acked[index] = mono
-
-    def fail(self, index: int) -> None:
-        """Refused for ever."""
-        if index in self.versions:
-            self.versions[index][-1].failed = True
-        else:
-            self.failed.add(index)
-
     def was_acked(self, index: int) -> bool:
         """Whether the client was told that the message is in the file."""
         return self.acked[index] != NEVER
 
-    def _pass_over(self, count: int, *, elsewhere: bool) -> None:
-        start = len(self)
-        self.holes.update(range(start, start + count))
-        if elsewhere:
-            self.elsewhere.update(range(start, start + count))
-        for _ in range(count):
-            self._append(-1, b"", 0, 0)
+    # --- filling ---
+
+    def enter(self, section: Section) -> None:
+        """Note in which section the next line is. An answer refers only to an `invoke` of its own section."""
+        if section is self._section:
+            return
+        if section.clock == NO_CLOCK:  # one of the missing lines may be a `begin` after a reboot
+            for index in reversed(range(self._section_start, len(self))):
+                if self.was_acked(index):
+                    break
+                self.clocks[index] = NO_CLOCK
+        self._section = section
+        self._section_start = len(self)
+        self._invoked_again.clear()
+        self._clock = section.clock
+
+    def begin(self, first: int, clock: int, zero: int | None) -> None:
+        """A batch starts or continues; `zero`: Unix microseconds at the zero of its clock, None if unknown."""
+        self._begun = max(self._begun, first)
+        if zero is not None and not (self.zeros and self.clocks and self.clocks[-1] == clock):
+            self.zeros.append((len(self), zero))
+        self._clock = clock
+
+    def end(self) -> None:
+        """The client is done with the messages that are known so far, unless lines are missing after the last one."""
+        if self._section is not None and (self._section.clock != NO_CLOCK or self._is_in_section(len(self) - 1)):
+            self._ended_at = self.last
+
+    def invoke(self, event: _Invoke) -> None:
+        """A message is sent. Its number may have been used before, for the same message or another one."""
+        gap = event.seq - self.first - len(self.times)
+        if gap:
+            if event.seq < 1 or gap > _MAX_GAP or self.first - event.seq > _MAX_GAP:
+                return
+            if gap < 0:
+                self._invoke_again(event)
+                return
+            self._append_holes(gap)
+        self._append(event.time, event.text.encode(), event.node, event.mono)
+
+    def _invoke_again(self, event: _Invoke) -> None:
+        if event.seq < self.first:
+            self._prepend_holes(self.first - event.seq)
+        index = event.seq - self.first
+        sent = SentMessage(event.time, event.text.encode())
+        self._invoked_again.add(index)
+        if index in self.holes:
+            self._fill_hole(index, sent, event)
+            return
+        if event.node != self.nodes[index] or event.mono != self.invoked[index]:
+            self.resends.add(Resend(event.seq, event.seq, event.node, str(event.mono)))
+        if event.mono == self.invoked[index]:  # the same line once more, maybe with its `begin` this time
+            self.clocks[index] = max(self.clocks[index], self._clock, key=lambda clock: (clock > 0, clock != NO_CLOCK))
+        elif self.clocks[index] != self._clock:
+            self.clocks[index] = NO_CLOCK
+        self.invoked[index] = min(self.invoked[index], event.mono)
+        versions = self.versions.get(index)
+        if versions is None:
+            if self.sent(index) == sent:
+                return
+            versions = [Version(self.sent(index), self.proofs[index] > Proof.NOTHING, index in self.failed)]
+            self.failed.discard(index)
+        latest = next((version for version in versions if version.sent == sent), Version(sent))
+        self.versions[index] = [*(version for version in versions if version is not latest), latest]
+
+    def ok(self, seq: int, mono: int, is_late: bool) -> None:
+        """A message is acknowledged. The clock of another boot than that of its sending says nothing about the time."""
+        index = seq - self.first
+        if not is_late and seq > self.highest_acked:
+            self.highest_acked = seq
+        if not 0 <= index < len(self.acked) or index in self.holes:
+            return
+        if not is_late:
+            self.late.discard(index)
+        elif not self.was_acked(index):
+            self.late.add(index)
+        if self._is_in_section(index):
+            proof = Proof.EVERY_TRY if self._section and self._section.is_numbered else Proof.TEXT
+            self.proofs[index] = max(self.proofs[index], proof)
+            self.failed.discard(index)
+            if index in self.versions:
+                self.versions[index][-1].acked = True
+        else:
+            mono = UNTIMED
+        if self.clocks[index] != self._clock or self._clock == NO_CLOCK:
+            mono = UNTIMED
+        if mono < self.acked[index]:
+            self.acked[index] = mono
+
+    def fail(self, seq: int) -> None:
+        """A message is refused for good."""
+        index = seq - self.first
+        if not 0 <= index < len(self) or index in self.holes or not self._is_in_section(index):
+            return
+        if index in self.versions:
+            self.versions[index][-1].failed = True
+        elif not self.proofs[index]:
+            self.failed.add(index)
+
+    def _is_in_section(self, index: int) -> bool:
+        return index >= self._section_start or index in self._invoked_again
 
     def _append(self, time: int, text: bytes, node: int, mono: int) -> None:
         if self._ends is None and text != b"%d" % (self.first + len(self.times)):
-            numbers = list(self.texts(0, len(self)))
-            self._blob, self._ends = bytearray().join(numbers), array("Q", accumulate(map(len, numbers), initial=0))
+            self._store_texts()
         if self._ends is not None:
             self._blob += text
             self._ends.append(len(self._blob))
@@ -227,6 +293,49 @@ class SessionHistory:
         self.nodes.append(node)
         self.invoked.append(mono)
         self.acked.append(NEVER)
+        self.clocks.append(self._clock)
+        self.proofs.append(Proof.NOTHING)
+
+    def _store_texts(self) -> None:
+        """Switch from texts that are their numbers to stored ones."""
+        texts = [b"" if index in self.holes else text for index, text in enumerate(self.texts(0, len(self)))]
+        self._blob = bytearray().join(texts)
+        self._ends = array("Q", accumulate(map(len, texts), initial=0))
+
+    def _append_holes(self, count: int) -> None:
+        self.holes.update(range(len(self), len(self) + count))
+        self._insert_holes(len(self), count)
+
+    def _prepend_holes(self, count: int) -> None:
+        """Make room before the first message, for a part of the history that is read after a later one."""
+        self._insert_holes(0, count)
+        self.first -= count
+        self._section_start += count
+        self.holes = {*range(count), *(index + count for index in self.holes)}
+        self.failed = {index + count for index in self.failed}
+        self.late = {index + count for index in self.late}
+        self._invoked_again = {index + count for index in self._invoked_again}
+        self.versions = {index + count: versions for index, versions in self.versions.items()}
+        self._filled = {index + count: text for index, text in self._filled.items()}
+        self.zeros = [(index and index + count, zero) for index, zero in self.zeros]
+
+    def _insert_holes(self, index: int, count: int) -> None:
+        for column, value in (self.times, -1), (self.nodes, 0), (self.invoked, 0), (self.acked, NEVER), (self.clocks, NO_CLOCK):
+            column[index:index] = array(column.typecode, [value]) * count
+        self.proofs[index:index] = bytes(count)
+        if self._ends is not None:
+            self._ends[index:index] = array("Q", [self._ends[index]]) * count
+
+    def _fill_hole(self, index: int, sent: SentMessage, event: _Invoke) -> None:
+        if self._ends is None and sent.text != b"%d" % event.seq:
+            self._store_texts()
+        if self._ends is not None:
+            self._filled[index] = sent.text
+        self.holes.remove(index)
+        self.times[index] = sent.time
+        self.nodes[index] = event.node
+        self.invoked[index] = event.mono
+        self.clocks[index] = self._clock
 
 
 class Histories:
@@ -235,7 +344,10 @@ class Histories:
     def __init__(self) -> None:
         self.sessions: dict[bytes, SessionHistory] = {}
         self.files: list[str] = []
-        self.boots: set[str] = set()
+        self._boots: dict[str, int] = {}  # the id of each clock that has a name
+        self._section = Section(NO_CLOCK)
+        self._line = 0  # the number that the current line has if none is missing since the last numbered one
+        self._is_trimmed = False  # the client has removed the lines before the next numbered one, and said so
 
     def read_file(self, path: Path, measured: int = NEVER) -> None:
         """Add one file. What is acknowledged behind its first `measured` bytes is late.
@@ -243,14 +355,18 @@ class Histories:
         Raises: OSError.
         """
         self.files.append(str(path))
+        self._section = Section(-len(self.files))
+        self._line = 0
+        self._is_trimmed = False
         with path.open("rb") as stream:
             for line in stream:
                 measured -= len(line)
+                self._line += 1
                 try:
                     self._take(_decode(line), measured < 0)
                 except (msgspec.DecodeError, UnicodeError, RecursionError):
                     with contextlib.suppress(msgspec.ValidationError, UnicodeError, OverflowError):  # no client writes this
-                        self._take_other(event_on(line), measured < 0)
+                        self._take_other(line, measured < 0)
 
     def lines_about(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
         """The lines that say that a message was sent and that it was acknowledged, found by reading the files again."""
@@ -271,39 +387,68 @@ class Histories:
         return tuple(places)
 
     def _take(self, event: _Invoke | _Ok, is_late: bool) -> None:
-        session = self.sessions.get(event.session.encode())
         if isinstance(event, _Invoke):
-            (self._begin(event.session, event.seq, {}) if session is None else session).invoke(event)
-        elif session is not None:
-            session.ok(event.seq - session.first, event.mono, is_late)
+            self._session(event.session, event.seq).invoke(event)
+        else:
+            self._check_number(event.line)
+            self._session(event.session, event.seq + 1).ok(event.seq, event.mono, is_late)
 
-    def _take_other(self, event: dict[str, Any], is_late: bool) -> None:
-        """A rare event, or one on a damaged line."""
+    def _take_other(self, line: bytes, is_late: bool) -> None:
+        """Take a rare event, or one on a damaged line."""
+        event = event_on(line)
+        if not line.strip():
+            self._line -= 1
         if event.get("event") == "begin":
             check_format(f"History {self.files[-1]}", event.get("version"), HISTORY_VERSION)
         if not isinstance(name := event.get("session"), str):
             return
-        session = self.sessions.get(name.encode())
         match event:
             case {"event": "begin", "from": int(first)}:
+                self._check_number(event.get("line"))
                 self._begin(name, first, event)
+                self._is_trimmed = "batch_from" in event
             case {"event": "invoke" | "ok"}:
                 self._take(msgspec.convert(event, _Invoke | _Ok), is_late)
-            case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)} if session is not None:
-                session.resends.append((first - session.first, last - session.first, node))
-            case {"event": "fail", "seq": int(seq)} if session is not None:
-                session.fail(seq - session.first)
-            case {"event": "done"} if session is not None:
-                session.end()
+            case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)}:
+                self._session(name, last + 1).resends.add(Resend(first, last, node, str(event.get("mono"))))
+            case {"event": "fail", "seq": int(seq)}:
+                self._check_number(event.get("line"))
+                self._session(name, seq + 1).fail(seq)
+            case {"event": "done"} if name.encode() in self.sessions:
+                self._check_number(event.get("line"))
+                self._session(name, 1).end()
 
-    def _begin(self, name: str, first: int, event: dict[str, Any]) -> SessionHistory:
-        """A clock without a name is compared with no clock of another file."""
-        boot, ts, mono = str(event.get("boot") or self.files[-1]), event.get("ts"), event.get("mono")
-        zero = int(ts * 1e6) - mono if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int) else None
-        session = self.sessions.setdefault(name.encode(), SessionHistory(name.encode(), first))
-        session.begin(first, boot, zero)
-        self.boots.add(boot)
+    def _check_number(self, number: object) -> None:
+        """Start a new section if a line's own number shows that lines before it are missing."""
+        if not number or not isinstance(number, int):
+            self._section.is_numbered = False
+            return
+        if number != self._line and not self._is_trimmed:
+            self._section = Section(NO_CLOCK)
+        self._line = number
+        self._is_trimmed = False
+        self._section.is_numbered = True
+
+    def _session(self, name: str, first: int) -> SessionHistory:
+        """Return the history of a session, ready for the current line. A new one starts with the number `first`."""
+        key = name.encode()
+        session = self.sessions.get(key)
+        if session is None:
+            session = self.sessions[key] = SessionHistory(key, max(1, first))
+        session.enter(self._section)
         return session
+
+    def _begin(self, name: str, first: int, event: dict[str, Any]) -> None:
+        """A clock without a name is compared with no clock of another file."""
+        clock = -len(self.files)
+        if boot := event.get("boot"):
+            clock = self._boots.setdefault(str(boot), len(self._boots) + 1)
+        ts = event.get("ts")
+        mono = event.get("mono")
+        zero = int(ts * 1e6) - mono if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int) else None
+        session = self._session(name, first)
+        session.begin(first, clock, zero)
+        session.is_exclusive |= event.get("exclusive") is True and self._section.is_numbered
 
 
 def event_on(line: bytes) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.verify.findings import Findings, Judged, line_at, names
+from votesync_cli.verify.verdict import Coverage
 
 _CHUNK = 1024 * 1024
 
@@ -26,7 +27,10 @@ def judge_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> Judge
             pieces = {node: file.read(min(_CHUNK, max(0, sizes[node] - start))) for node, file in files.items()}
             _compare(pieces, start, files, findings)
     behind = [f"node {node}" for node, size in sizes.items() if size < max(sizes.values())]
-    return Judged("copies", f"{len(sizes)} copies, " + (f"behind: {names(behind)}" if behind else "equally long"), findings)
+    detail = f"{len(sizes)} copies, " + (f"behind: {names(behind)}" if behind else "equally long")
+    missing = [f"node {node}" for node, path in copies.items() if not path.exists()]
+    coverage = Coverage(len(copies) - len(missing), len(copies), "node")
+    return Judged("copies", detail, findings, coverage, f"the copy of {names(missing)}")
 
 
 def _compare(pieces: dict[int, bytes], start: int, files: dict[int, BinaryIO], findings: Findings) -> None:

@@ -6,19 +6,21 @@ blocks one by one.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection
 from decimal import Decimal
 from itertools import count, islice
 from operator import eq, lt
 from typing import Any
 
-from node_runtime.protocol.blocks import TYPED
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Earlier, Findings, Judged, number_in, place_of, text_of
-from votesync_cli.verify.history import SessionHistory
+from votesync_cli.verify.findings import Findings, Judged, describe_missing_histories, number_in, place_of, text_of
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
-from votesync_cli.verify.verdict import Place
+from votesync_cli.verify.verdict import Coverage, Place
+
+EXPECTED_FORM = """Each message is two lines, the first with a space at its end, and a line of 56 # ends each round:
+  Container <node id>
+  Mensagem: client <session> time: <microseconds> - message: <text>
+  ########################################################"""
 
 
 class Framing:
@@ -43,40 +45,46 @@ class Framing:
     def fault(self, fault: Malformed) -> None:
         """Count bytes that belong to no block."""
         self.has_zeros |= b"\0" in fault.text
-        self.findings.add(f"line {fault.line}: {fault.what}", Place(fault.line, text_of(fault.text)), count=fault.count)
+        place = Place(fault.line, text_of(fault.text))
+        self.findings.add(f"line {fault.line}: {fault.what}", place, count=fault.count, hint=EXPECTED_FORM)
 
     def finish(self) -> Judged:
         """PASS if there was no fault."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
         if self.unread:
             detail += f"; {plural(self.unread, 'body') if self.unread == 1 else f'{self.unread:,} bodies'} of a free form"
-        return Judged("framing", detail, self.findings)
+        return Judged("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "a block")
 
-    def judge_end(self, end: FileEnd, *, is_growing: bool) -> Judged:
-        """FAIL for an unfinished round or line, unless the file is growing."""
+    def judge_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0) -> Judged:
+        """FAIL for an unfinished round or line, unless the file is growing, and for a file that is shorter than recorded."""
         findings = Findings()
         if is_growing and (end.torn is not None or end.open_line):
-            return Judged(
-                "complete", "the last round is still being written", findings, "a file that is no longer being written"
-            )
-        if end.torn is not None:
+            coverage = Coverage(self.rounds, self.rounds + 1, "round")
+            needs = "a file that is no longer being written"
+            return Judged("complete", "the last round is still being written", findings, coverage, needs)
+        detail = "a restarted cluster may complete it"
+        if end.size < recorded_size:
+            findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
+            detail = ""
+        elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
             findings.add(what, Place(end.torn_line, text_of(end.torn)))
         elif end.open_line and self._last:
             last = place_of(self._last, len(self._last) - 1)
             findings.add(f"the last round starts at line {end.open_line} and has no separator at its end", last)
-        if not self.blocks:
-            return Judged("complete", "", findings, "a block")
+        else:
+            detail = "the last round is closed"
         return Judged(
-            "complete", "a restarted cluster may complete it" if findings.count else "the last round is closed", findings
+            "complete", detail if self.blocks else "", findings, Coverage(self.rounds, self.rounds, "round"), "a block"
         )
 
 
 class RoundOrder:
-    """Inside a round, blocks ascend by (time, node id, session).
+    """Inside a round, blocks ascend by (time, node id).
 
-    The sequence number, last part of the key, is not in the file; `session-order` judges it. A node takes decimal
+    The rest of the key is not in the file: the sequence number, and the session, for which a client of the text protocol can
+    show any name. A node takes decimal
     times of the seed's protocol as whole microseconds, the seed itself as they are: two neighbours are in order if
     either way of reading says so. Blocks without a valid time are passed over.
     """
@@ -124,7 +132,7 @@ class RoundOrder:
         before, after = _key(*one), _key(*other)
         if before[1:] <= after[1:] or before[0] < after[0]:
             return
-        part = ("time", "node id", "session")[[a == b for a, b in zip(before[1:], after[1:], strict=True)].index(False)]
+        part = "node id" if before[1] == after[1] else "time"
         first, second = place_of(*one), place_of(*other)
         self.findings.add(
             f"line {second.line} comes after line {first.line} in the same round, but has a smaller {part}", first, second
@@ -133,50 +141,45 @@ class RoundOrder:
     def finish(self) -> Judged:
         """PASS if no two neighbours are out of order."""
         passed_over = f"{plural(self._skipped, 'block')} without a valid time" if self._skipped else ""
+        coverage = Coverage(self._compared, self._compared + self._skipped, "block")
         if not self._compared:
-            return Judged("order", passed_over, self.findings, "a block with a valid time")
+            return Judged("order", passed_over, self.findings, coverage, "a block with a valid time")
         should = "to be " if self.findings.count else ""
-        detail = f"{plural(self._compared, 'block')} {should}sorted by time, node id and session within their rounds"
-        return Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings)
+        detail = f"{plural(self._compared, 'block')} {should}sorted by time and node id within their rounds"
+        return Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings, coverage, "a time in each block")
 
 
-def _key(batch: BlockBatch, place: int) -> tuple[Decimal | int, int, int, bytes]:
-    """(exact time, whole time, node, session)."""
+def _key(batch: BlockBatch, place: int) -> tuple[Decimal | int, int, int]:
+    """(exact time, whole time, node)."""
     time = batch.times[place]
     exact = Decimal(time.decode()) if b"." in time else int(time)
-    return exact, int(exact), int(batch.nodes[place]), batch.sessions[place]
-
-
-_TYPED = TYPED.encode()
+    return exact, int(exact), int(batch.nodes[place])
 
 
 class SessionOrder:
-    """The texts of a session that counts ascend by one, without gap or repeat; any other session follows its history.
+    """`session-order`: the blocks of each session are in the order in which its client sent them.
 
-    A session counts if all its texts are whole numbers, from any first one. Those of `votesync send` never do: people type
-    numbers there. Where there are histories, they tell who counts: a program may as well send temperatures, with a history
-    or without. Memory: one entry a session.
+    Only a history proves a violation, because a client may send any numbers in any order. Without one, a session is covered
+    if its texts are whole numbers that ascend by one. Memory: one entry per session.
     """
 
-    def __init__(self, histories: Mapping[bytes, SessionHistory]) -> None:
-        self.findings = Findings()
-        self._histories = histories
-        self._strangers = 0
-        self._next: dict[bytes, int] = {}
-        self._free: set[bytes] = set()
-        self._broken: dict[bytes, Findings] = defaultdict(Findings)  # in the order of their first violations
+    def __init__(self) -> None:
+        self._next: dict[bytes, int] = {}  # of the sessions whose texts have ascended by one so far
+        self._others: set[bytes] = set()
+        self._breaks: dict[bytes, str] = {}  # where the numbers of a session stopped ascending by one
 
     @property
     def sessions(self) -> int:
         """How many sessions there are."""
-        return len(self._next) + len(self._free) + self._strangers
+        return len(self._next) + len(self._others - {b""})
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""
         expected = self._next
         present = set(batch.sessions)
-        self._free.update(session for session in present if session.startswith(_TYPED))
-        if not batch.numeric or not batch.plain or not self._free.isdisjoint(present):
+        if present <= self._others:
+            return
+        if not batch.numeric or not batch.plain or not self._others.isdisjoint(present):
             self._feed_carefully(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
@@ -193,51 +196,29 @@ class SessionOrder:
             expected[session] = next(counter)
 
     def _feed_carefully(self, batch: BlockBatch) -> None:
-        expected, free = self._next, self._free
-        for place, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
-            if session in free or not session:
+        for index, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
+            if session in self._others:
                 continue
-            number = number_in(text)
-            if number is None:
-                free.add(session)
-                expected.pop(session, None)
-                self._broken.pop(session, None)
+            number = number_in(text) if session else None
+            due = self._next.pop(session, number)
+            if number is not None and number == due:
+                self._next[session] = number + 1
                 continue
-            due = expected.get(session, number)
-            if number != due:
-                self._break(batch, place, due, number)
-            expected[session] = number + 1
+            self._others.add(session)
+            if number is not None and due is not None:
+                self._breaks[session] = (
+                    f"session {text_of(session)} has {number} after {due - 1} in line {batch.line_of(index)}"
+                )
 
-    def _break(self, batch: BlockBatch, place: int, due: int, number: int) -> None:
-        session = batch.sessions[place]
-        if session in self._broken:
-            self._broken[session].count += 1
-            return
-        here = place_of(batch, place)
-        why = f"{due} is missing" if number > due else f"{number} is repeated or out of order"
-        what = f"session {text_of(session)}: line {here.line} has number {number} after {due - 1}: {why}"
-        self._broken[session].add(what, here, earlier=Earlier(session, here.line))
-
-    def finish(self, swaps: Mapping[bytes, Findings]) -> Judged:
-        """FAIL for the first violation in a session that is checked. `swaps` is what the sessions' histories have shown."""
-        for session in list(self._next) if self._histories else ():
-            history = self._histories.get(session)
-            if history is None or not history.is_counting():
-                del self._next[session]
-                self._broken.pop(session, None)
-                self._strangers += history is None
-                self._free.update(() if history is None else [session])
-        followed = [own for session, own in swaps.items() if session in self._free]
-        for own in (*self._broken.values(), *followed):
-            self.findings.add(own.what, *own.places, earlier=own.earlier, count=own.count)
-        ascend = "should ascend" if self._broken else "ascends" if len(self._next) == 1 else "ascend"
-        should = "to be " if any(own.count for own in followed) else ""
-        kinds = {
-            f"{ascend} by one": len(self._next),
-            f"{should}in the order of sending": len(followed),
-            "without a history": self._strangers,
-            "with non-numeric texts": len(self._free) - len(followed),
-        }
-        detail = "; ".join(f"{plural(count, 'session')} {kind}" for kind, count in kinds.items() if count)
-        needs = "" if self._next or followed else "a session with a history, or one whose texts are whole numbers"
-        return Judged("session-order", detail, self.findings, needs)
+    def finish(self, swaps: Findings, recorded: Collection[bytes]) -> Judged:
+        """Return the result. Histories show the `swaps`, and have every block of the `recorded` sessions."""
+        ordered = self._others.intersection(recorded)
+        uncovered = self._others - ordered
+        parts = []
+        if self._next:
+            parts.append(f"{plural(len(self._next), 'session')} {'ascends' if len(self._next) == 1 else 'ascend'} by one")
+        if ordered:
+            parts.append(f"{plural(len(ordered), 'session')} {'to be ' if swaps.count else ''}in the order of sending")
+        parts += [where for session, where in self._breaks.items() if session in uncovered][:1]
+        coverage = Coverage(len(self._next) + len(ordered), len(self._next) + len(self._others), "session")
+        return Judged("session-order", "; ".join(parts), swaps, coverage, describe_missing_histories(uncovered))

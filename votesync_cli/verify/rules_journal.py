@@ -1,210 +1,110 @@
 """`agreement`: all nodes have the same decided rounds, and the file matches them (promise 4).
 
-Journals are read read-only, without their lock, and after the file: everything in the file is decided, so
-a majority of journals has it by then. Memory: 25 bytes per round and node. Where a journal is compacted, the hashes in its
-base stand for the rounds that are gone.
+Journals are read after the file: everything in the file is decided, so a majority of journals has it by then. A journal that
+differs from the file proves a violation. One that lacks a round proves nothing, unless the journals of all voters are whole.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
-from array import array
-from collections import Counter
+from bisect import bisect_right
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-from node_runtime import platform
-from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
-from node_runtime.disk.frames import SEGMENT_HEADER, Owner, owner_of
-from node_runtime.disk.replay import BEGINNING, Scan, segment_name, segment_numbers
-from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.messages import DIGEST_SIZE, Round
-from node_runtime.protocol.round_codec import rendered
 from votesync_cli.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, line_at, names, text_of
-from votesync_cli.verify.verdict import Place
+from votesync_cli.verify.journal_evidence import NodeJournal
+from votesync_cli.verify.verdict import Coverage, Place
 
+RESTORE = "`votesync up` restores the file from the journals."
 _CHUNK = 1024 * 1024
 _ATTEMPTS = 3  # to read a journal whose node deletes old files meanwhile
 
 
-class _ReadOnly(OsStorage):
-    """The real disk, read-only."""
+@dataclass(frozen=True, slots=True)
+class FileFacts:
+    """What else is known about the file.
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
-        """Open for reading."""
-        assert not create
-        assert not exclusive
-        return os.open(path, os.O_RDONLY | platform.BINARY)
+    `checked`: how many of its bytes are judged. `owners`: the nodes whose copy it is; only they know how much of it is
+    fsynced. `is_final`: nothing was being written, so it should have every decided round. `written`: it once had so many bytes.
+    """
 
-
-class NodeJournal:
-    """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there."""
-
-    def __init__(self, file: int) -> None:
-        self._file = file
-        self.node = -1
-        self.first = 1
-        self.base: Checkpoint | None = None
-        self.checkpoints: list[CheckpointFile] = []
-        self.digests = bytearray()
-        self.ends = array("Q")
-        self.fits = bytearray()
-        self.decided = 0
-        self.synced = 0
-        self._unlike: dict[int, tuple[int, bytes]] = {}  # the first round that the file differs from
-        self._voters: dict[int, frozenset[int]] = {}  # by the round that changed who they are
-
-    def __len__(self) -> int:
-        return self.first - 1 + len(self.fits)
-
-    def read(self, directory: str) -> None:
-        """Read all of it.
-
-        Raises: JournalError, OSError.
-        """
-        storage = _ReadOnly()
-        owner = _owner(storage, directory)
-        self.node = owner.node
-        scan = Scan(storage, directory, owner, None, self.take)
-        files = CheckpointFiles(storage, directory, owner.tag)
-        files.load(scan.can_resume)
-        self.checkpoints = list(files.files.values())
-        if files.base is not None:
-            self._start_at(files.base.checkpoint)
-        elif files.listed(BASE):
-            raise JournalError(f"{directory} begins with a checkpoint that cannot be read.")
-        scan.replay(len(self), files.resume(len(self)) or BEGINNING)
-        self.decided, self.synced = min(self.decided, len(self)), min(max(self.synced, scan.synced), len(self))
-
-    def _start_at(self, base: Checkpoint) -> None:
-        self.base = base
-        self.first = self.decided = self.synced = base.round.index
-        self._voters = {change.index: _voters_of(change) for change in base.changes}
-        self._add(base.round)
-
-    def take(self, after: int, rounds: Sequence[Round], decided: int) -> None:
-        """One frame of the journal: `rounds` replace everything after round `after`."""
-        if after < len(self):
-            self._cut(after)
-        for round_ in rounds:
-            self._add(round_)
-        self.decided = max(self.decided, decided)
-
-    def _add(self, round_: Round) -> None:
-        """The next round. The file may end inside it."""
-        data = rendered(round_)
-        actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
-        fits = data.startswith(actual)
-        if not fits and not self._unlike:
-            same = next((place for place, (a, b) in enumerate(zip(data, actual, strict=False)) if a != b), len(actual))
-            line = data[data.rfind(b"\n", 0, same) + 1 :].split(b"\n", 1)[0]
-            self._unlike[round_.index] = (round_.offset + same, line)
-        if round_.members:
-            self._voters[round_.index] = _voters_of(round_)
-        self.digests += round_.digest
-        self.ends.append(round_.end)
-        self.fits.append(fits)
-
-    def _cut(self, after: int) -> None:
-        """Remove the rounds after `after`, which were replaced."""
-        count = after + 1 - self.first
-        del self.digests[count * DIGEST_SIZE :], self.ends[count:], self.fits[count:]
-        self._unlike = {index: where for index, where in self._unlike.items() if index <= after}
-        self._voters = {index: voters for index, voters in self._voters.items() if index <= after}
-
-    def digest(self, index: int) -> bytes:
-        """Of round `index`, empty where it has none."""
-        start = (index - self.first) * DIGEST_SIZE
-        return bytes(self.digests[start : start + DIGEST_SIZE]) if start >= 0 else b""
-
-    def end(self, index: int) -> int:
-        """Where round `index` ends in the file; 0 for one before the first."""
-        return self.ends[index - self.first] if index >= self.first else 0
-
-    def voters(self, index: int) -> frozenset[int]:
-        """Who voted on round `index`; empty where that is the first members, whom no round lists."""
-        return self._voters.get(max((change for change in self._voters if change <= index), default=0), frozenset())
-
-    def unlike(self, index: int) -> tuple[int, bytes]:
-        """(offset, the line as it should be) where the file first differs in round `index`, as far as that is known."""
-        return self._unlike.get(index, (self.end(index - 1), b""))
-
-
-def _voters_of(round_: Round) -> frozenset[int]:
-    return frozenset(member.seat for member in round_.members if member.voter)
-
-
-def _owner(storage: OsStorage, directory: str) -> Owner:
-    for number in segment_numbers(storage, directory):
-        path = f"{directory}/{segment_name(number)}"
-        handle = storage.open(path)
-        try:
-            owner = owner_of(storage.pread(handle, SEGMENT_HEADER, 0), path)
-        finally:
-            storage.close(handle)
-        if owner is not None:
-            return owner
-    raise JournalError(f"{directory} has no readable segment.")
+    checked: int
+    owners: Sequence[int] = ()
+    is_final: bool = True
+    written: int = 0
 
 
 class JournalJudge:
-    """Compares the journals of all nodes (their data directories) with one another and with the file.
+    """Compares the journals of all nodes (their data directories) with one another and with the file."""
 
-    If the file is a copy, `owners` are its nodes: only they know how much of it is fsynced.
-    """
-
-    def __init__(self, file: BinaryIO, directories: Sequence[Path], owners: Sequence[int] = ()) -> None:
+    def __init__(self, file: BinaryIO, directories: Sequence[Path], facts: FileFacts) -> None:
         self._file = file
-        self._directories = directories
-        self._owners = owners
+        self._facts = facts
         self._findings = Findings()
+        self._all = [self._read(directory) for directory in directories]
+        self._journals = [journal for journal in self._all if journal.node >= 0]
 
-    def judge(self, checked: int) -> Judged:
-        """Read the journals, and compare them with the first `checked` bytes of the file."""
-        unread: list[str] = []
-        journals = self._read(self._file.fileno(), unread)
-        size = os.fstat(self._file.fileno()).st_size
-        if not journals:
-            return Judged("agreement", "", self._findings, f"readable journals ({names(unread, 1)})")
+    def _read(self, directory: Path) -> NodeJournal:
+        for _ in range(_ATTEMPTS):
+            journal = NodeJournal(self._file.fileno(), directory)
+            try:
+                journal.read()
+            except (JournalError, OSError) as error:
+                journal = NodeJournal(self._file.fileno(), directory)
+                journal.gap = str(error)
+            else:
+                break
+        return journal
+
+    def judge(self) -> Judged:
+        """Return the result of `agreement`."""
+        detail, coverage, needs = self._compare() if self._journals else ("", Coverage(0, len(self._all), "journal"), "")
+        incomplete = [journal for journal in self._all if journal.gap or journal.damage]
+        if incomplete:
+            first = incomplete[0]
+            needs = f"the whole journal of {first.owner} ({first.damage or first.gap}). {_advise(incomplete)}"
+            coverage = Coverage(len(self._all) - len(incomplete), len(self._all), "journal")
+        damaged = [journal for journal in self._all if journal.damage]
+        culprit = ""
+        if damaged and not self._findings.count:
+            culprit = f"the journal{'s' if len(damaged) > 1 else ''} of {names([journal.owner for journal in damaged], 9)}"
+        for journal in damaged:
+            self._findings.add(f"the journal of {journal.owner} is damaged: {journal.damage}", hint=_advise(damaged))
+        if damaged:
+            detail = f"damaged: {names([journal.owner for journal in damaged], 9)}; {detail}".removesuffix("; ")
+        return Judged("agreement", detail, self._findings, coverage, needs, culprit)
+
+    def _compare(self) -> tuple[str, Coverage, str]:
+        """Compare the readable journals. Return what was looked at, how much that covers, and what is missing."""
+        journals = self._journals
+        checked = self._facts.checked
         top = max(journals, key=lambda journal: journal.decided)
         self._compare_nodes(journals, top)
         self._compare_checkpoints(journals)
         if top.base is not None:
             self._compare_hashes(top.node, top.base, checked)
-        self._compare_file(journals, top, checked, complete=not unread)
-        own = [journal for journal in journals if not self._owners or journal.node in self._owners]
-        synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
-        if synced is not None and size < synced.end(synced.synced):
-            what = f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}"
-            self._findings.add(what)
-        detail = f"{plural(len(journals), 'journal')}, decided up to round {top.decided:,} (byte {top.end(top.decided):,})"
+        self._compare_decided(top)
+        last, decided_end = self._follow_majority(top)
+        size = os.fstat(self._file.fileno()).st_size
+        self._compare_size(size, decided_end)
+        detail = f"{plural(len(journals), 'journal')}, decided up to round {last:,} (byte {decided_end:,})"
         if top.base is not None:
             detail += f"; up to round {top.first:,} by the hashes of a checkpoint"
-        if size == checked < top.end(top.decided):
-            detail += f"; the file has the first {checked:,} bytes"
-        needs = f"the journals of all nodes ({names(unread, 1)})" if unread else ""
-        return Judged("agreement", detail, self._findings, needs)
-
-    def _read(self, file: int, unread: list[str]) -> list[NodeJournal]:
-        journals: list[NodeJournal] = []
-        for directory in self._directories:
-            for attempts_left in reversed(range(_ATTEMPTS)):
-                journal = NodeJournal(file)
-                try:
-                    journal.read(str(directory / JOURNAL_DIR))
-                except (JournalError, OSError) as error:
-                    if not attempts_left:
-                        unread.append(str(error))
-                    continue
-                journals.append(journal)
-                break
-        return journals
+        if checked > decided_end:
+            return detail, Coverage(decided_end, checked, "byte"), "the whole journals of all nodes"
+        if self._facts.is_final and size == checked < decided_end:
+            needs = "the decided rounds at the end of the file, which the nodes write when they run (`votesync up`)"
+            return detail, Coverage(checked, decided_end, "byte"), needs
+        voters = self._voters(max(journals, key=len), last)
+        absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
+        return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {names(absent)}"
 
     def _compare_nodes(self, journals: Sequence[NodeJournal], top: NodeJournal) -> None:
         for journal in journals:
@@ -236,29 +136,78 @@ class JournalJudge:
                 self._findings.add(f"{what}; compare them with another copy", line_at(self._file, stretch.start))
                 return
 
-    def _compare_file(self, journals: Sequence[NodeJournal], top: NodeJournal, size: int, *, complete: bool) -> None:
-        for journal in [*[journal for journal in journals if journal.first < top.first], top]:
+    def _compare_decided(self, top: NodeJournal) -> None:
+        """Compare the file with the rounds that a journal marks as decided."""
+        for journal in [*[journal for journal in self._journals if journal.first < top.first], top]:
             wrong = journal.fits.find(0, 0, journal.decided + 1 - journal.first)
             if wrong >= 0:
                 self._differs(journal, journal.first + wrong)
                 return
-        index, longest = top.decided, max(journals, key=len)
-        while index < len(longest) and longest.end(index) < size:  # after the hint: decided if a majority has it (rule 23)
-            index += 1
-            if not self._has_majority(journals, longest.voters(index), index):
-                if complete:
-                    self._differs(longest, index)
-                return
-        if size > longest.end(index):
-            offset = longest.end(index)
-            what = f"the file has {size:,} bytes, but the last round in any journal ends at byte {offset:,}"
-            self._findings.add(what, line_at(self._file, offset))
 
-    def _has_majority(self, journals: Sequence[NodeJournal], voters: frozenset[int], index: int) -> bool:
-        """Whether a majority of the members holds the round; a node whose journal is empty may not be a first member."""
-        if voters:
-            return _holders([journal for journal in journals if journal.node in voters], index) > len(voters) // 2
-        return _holders(journals, index) > (len(self._directories) - sum(not len(journal) for journal in journals)) // 2
+    def _follow_majority(self, top: NodeJournal) -> tuple[int, int]:
+        """Compare the file with the later rounds, which are decided if a majority has them (rule 23).
+
+        Return the last round that is known to be decided, and where it ends.
+        """
+        last = top.decided
+        end = top.end(last)
+        while holders := self._find_holders(last + 1):
+            holder = holders[0]
+            if len(holders) <= len(self._voters(holder, last + 1)) // 2:
+                break
+            last += 1
+            end = holder.end(last)
+        if end < self._facts.checked and not self._findings.count:
+            self._check_undecided(last + 1, end)
+        return last, end
+
+    def _find_holders(self, index: int) -> list[NodeJournal]:
+        """Return the largest group of voters that have the same round `index` as one another and as the file."""
+        groups: dict[bytes, dict[int, NodeJournal]] = {}
+        for journal in self._journals:
+            has_round = journal.first <= index <= len(journal) and journal.fits[index - journal.first]
+            if has_round and journal.node in self._voters(journal, index):
+                groups.setdefault(journal.digest(index), {})[journal.node] = journal
+        return list(max(groups.values(), key=len, default={}).values())
+
+    def _voters(self, journal: NodeJournal, index: int) -> frozenset[int]:
+        """Return who voted on a round. Without a list or a state file, take the nodes whose journals are here."""
+        first_members = frozenset[int]().union(*(other.first_members for other in self._journals))
+        return journal.voters(index) or first_members or frozenset(other.node for other in self._journals if len(other))
+
+    def _check_undecided(self, index: int, offset: int) -> None:
+        """The file goes on at `offset`, but no majority has its round. That is a violation if no voter can have lost it."""
+        longest = max(self._journals, key=len)
+        voters = self._voters(longest, len(longest))
+        whole = {journal.node for journal in self._journals if journal.is_whole}
+        is_known = longest.voters(len(longest)) or longest.first_members
+        if not is_known or not voters <= whole:
+            return
+        matching = {journal.node for journal in self._journals if _has_bytes_after(journal, offset)}
+        forgetful = {journal.node for journal in self._journals if not journal.has_all_votes}
+        if matching and len((matching | forgetful) & voters) > len(voters) // 2:
+            return
+        later = bisect_right(longest.ends, offset)
+        if later == len(longest.ends):
+            what = f"the file has {self._facts.checked:,} bytes, but the last round in any journal ends at byte {offset:,}"
+            self._findings.add(what, line_at(self._file, offset))
+        elif matching:
+            place = line_at(self._file, offset)
+            holders = f"{len(matching & voters)} of {plural(len(voters), 'journal')}"
+            self._findings.add(f"line {place.line} was never decided: only {holders} have round {index}", place)
+        else:
+            self._differs(longest, longest.first + later)
+
+    def _compare_size(self, size: int, decided_end: int) -> None:
+        """Check that the file still has what is known to have been in it."""
+        owners = self._facts.owners
+        own = [journal for journal in self._journals if not owners or journal.node in owners]
+        synced = max(own, key=lambda journal: journal.end(journal.synced), default=None)
+        written = min(self._facts.written, decided_end)
+        if synced is not None and size < synced.end(synced.synced):
+            self._findings.add(f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}")
+        elif size < written:
+            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=RESTORE)
 
     def _differs(self, journal: NodeJournal, index: int) -> None:
         offset, expected = journal.unlike(index)
@@ -267,10 +216,17 @@ class JournalJudge:
         self._findings.add(what, place, Place(place.line, text_of(expected), f"journal of node {journal.node}"))
 
 
-def _holders(journals: Sequence[NodeJournal], index: int) -> int:
-    """How many nodes hold the same round `index` as one another and as the file."""
-    counts = Counter(each.digest(index) for each in journals if len(each) >= index and each.fits[index - each.first])
-    return max(counts.values(), default=0)
+def _has_bytes_after(journal: NodeJournal, offset: int) -> bool:
+    """Whether the first round of a journal that ends after `offset` is what the file has there."""
+    position = bisect_right(journal.ends, offset)
+    return position < len(journal.ends) and bool(journal.fits[position])
+
+
+def _advise(journals: Sequence[NodeJournal]) -> str:
+    """Say how to get whole journals again."""
+    ids = [str(journal.node) if journal.node >= 0 else "NODE" for journal in journals]
+    commands = ", then ".join(f"`votesync replace {node}`" for node in ids)
+    return f"A running node repairs its journal from the others (`votesync up`). If the damage stays, run {commands}."
 
 
 def journal_dirs(place: Path) -> list[Path]:

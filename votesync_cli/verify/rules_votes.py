@@ -1,133 +1,170 @@
-"""The rules that need the vote logs: `majority` and `one-writer`."""
+"""The rules that need the vote logs: `majority` here, and `one-writer` in `writers`."""
 
 from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any
 
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names
 from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.verify.verdict import Place
-from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, Voters, nodes_of
+from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, nodes_of
 from votesync_cli.verify.writers import judge_writers
+
+_MAX_EMPTY_ROUNDS = 16  # rounds without events between two others: a leader begins its term with one
 
 
 class VotesJudge:
     """`majority`: each round of the file is a round that a majority of those voted for that were members then.
 
-    A round of the file is known by its place: the ballot at the same offset, of the same size. Votes for it are: the
-    leader's own ballot; `vote` lines of others for its digest, or for a later round that took it with it; and the
-    votes that the leader counted in `decided` (rules 4, 16, 18). A leader that was killed may not have logged its last ballot:
-    then the others' votes prove the round that follows the one before. Where more lines may be missing the round is not proven,
-    and is not called wrong either.
+    A round of the file is identified by the ballot with the same offset and size. Votes for it are: the leader's own ballot;
+    `vote` lines of others for its digest, or for a later round that includes it; and the votes that the leader counted in
+    `decided` (rules 4, 16, 18). If the ballot is in no log, the votes for the next round number count.
 
-    `one-writer`: see `writers.py`.
+    Only a `decided` line proves a violation: it names another size, another content, or too few votes. A round with too few
+    votes in the logs and no such line is not covered.
     """
 
     def __init__(self, book: VoteBook) -> None:
         self._book = book
-        self._lines = array("Q")
-        self._starts = array("Q")
-        self._line, self._offset = 1, 0
-        self._round = 0  # the latest one that is known by its number
+        self._lines = array("Q", [1])  # where each round starts, and where the next one would
+        self._starts = array("Q", [0])
+        self._round = 0  # the number of the latest round that could be identified
         self._findings = Findings()
         self._proven = 0
-        self._counts: set[int] = set()  # how many members voted on rounds of the file
-        self._unproven = array("Q")  # lines
+        self._sizes: set[int] = set()  # how many members voted on rounds of the file
+        self._uncovered = array("Q")  # lines
 
     def feed(self, batch: BlockBatch) -> None:
         """Check each round that ends here."""
         for line, end in batch.round_ends():
-            self._lines.append(self._line)
-            self._starts.append(self._offset)
-            if fault := self._judge(self._line, self._offset, end):
-                lines = f"lines {self._line} to {line}"
-                self._findings.add(f"the round of {lines} {fault}", Place(self._line, f"({lines})"))
-            self._line, self._offset = line + 1, end
+            first = self._lines[-1]
+            if fault := self._judge(first, self._starts[-1], end):
+                lines = f"lines {first} to {line}"
+                self._findings.add(f"the round of {lines} {fault}", Place(first, f"({lines})"))
+            self._lines.append(line + 1)
+            self._starts.append(end)
 
     def _judge(self, first: int, start: int, end: int) -> str:
-        """Count the round of these bytes, from line `first` on, as proven or unproven; or return what is wrong with it."""
-        book = self._book
-        there = book.at_offset.get(start, [])
-        fitting = [ballot for ballot in there if ballot.size == end - start]
-        if not fitting:
-            unseen = book.unproposed(self._round) if not there else None
-            if unseen is not None:
-                self._round = unseen
-                self._proven += 1
-            elif book.may_have_proposed(start):
-                self._unproven.append(first)
-            elif there:
-                return f"has {end - start:,} bytes, but the one voted on at this offset has {there[-1].size:,}"
-            else:
-                return f"starts at byte {start:,}, but no round was voted on at this offset"
-            return ""
-        ballot = fitting[0] if len(fitting) == 1 else max(fitting, key=self._support)
-        self._round = ballot.round
-        if len(book.decided.get(ballot.round, ())) > 1:
-            return f"is round {ballot.round}, which was decided with two different contents"
-        voters, before = book.voters_at(ballot.round)
-        self._counts.add(voters.size)
-        yes, maybe = self._votes(ballot, voters)
-        if yes.bit_count() >= voters.majority:
-            self._proven += 1
-        elif (yes | maybe).bit_count() >= voters.majority or yes.bit_count() >= before.majority or book.lacks_rival(ballot):
-            self._unproven.append(first)
+        """Count the round of these bytes, from line `first` on, as proven or not covered; or return what is wrong with it."""
+        ballots = self._book.at_offset.get(start, ())
+        for ballot in ballots:
+            if self._is_decided(ballot) and (fault := self._find_fault(ballot, end - start)):
+                return fault
+        fitting = [ballot for ballot in ballots if ballot.size == end - start]
+        if fitting:  # a new leader proposes the messages again that were cut off
+            self._round = max(fitting, key=self._is_decided).round
+            is_proven = any(map(self._has_majority, fitting))
         else:
-            supporters = names([str(node) for node in nodes_of(yes)], 9)
-            votes = f"{yes.bit_count()} of {voters.size} votes (nodes: {supporters or 'none'})"
-            return f"is round {ballot.round}, which got only {votes}"
+            is_proven = not ballots and self._find_round_without_ballot()
+        if is_proven:
+            self._proven += 1
+        else:
+            self._uncovered.append(first)
         return ""
 
-    def _support(self, ballot: LoggedBallot) -> tuple[bool, int, int]:
-        """How much speaks for one of several ballots that fit: a new leader proposes the messages again that were cut off."""
-        yes, maybe = self._votes(ballot, self._book.voters_at(ballot.round)[0])
-        return ballot.digest in self._book.decided.get(ballot.round, ()), yes.bit_count(), (yes | maybe).bit_count()
+    def _is_decided(self, ballot: LoggedBallot) -> bool:
+        return ballot.digest in self._book.decided.get(ballot.round, ())
 
-    def _votes(self, ballot: LoggedBallot, voters: Voters) -> tuple[int, int]:
-        """(members that voted for it, members that may have done so), as bits."""
-        book, index = self._book, ballot.round
-        yes, maybe = book.votes.get((index, ballot.digest), 0) & voters.nodes, 0
-        if yes.bit_count() >= voters.majority:
-            return yes, 0
-        others = [other.term for other in book.ballots[index] if other.digest != ballot.digest]
-        for vote in book.ranged.get(index, ()):
-            if vote.term >= ballot.term and not any(ballot.term < term <= vote.term for term in others):
+    def _find_fault(self, ballot: LoggedBallot, size: int) -> str:
+        """Return what is wrong with a decided ballot at the offset of a round of `size` bytes, if anything."""
+        if ballot.size != size:
+            return f"has {size:,} bytes, but the one voted on at this offset has {ballot.size:,}"
+        if len(self._book.decided[ballot.round]) > 1:
+            return f"is round {ballot.round}, which was decided with two different contents"
+        if self._has_majority(ballot):
+            return ""
+        yes = nodes_of(self._votes(ballot))
+        members = self._fewest_members(ballot)
+        if len(yes) > members // 2:
+            return ""
+        supporters = names([str(node) for node in yes], 9)
+        return f"is round {ballot.round}, which got only {len(yes)} of {members} votes (nodes: {supporters})"
+
+    def _has_majority(self, ballot: LoggedBallot) -> bool:
+        voters = self._book.voters_at(ballot.round)
+        if voters is None:
+            return False
+        self._sizes.add(voters.size)
+        return (self._votes(ballot) & voters.nodes).bit_count() >= voters.majority
+
+    def _votes(self, ballot: LoggedBallot) -> int:
+        """Return the nodes that voted for a ballot, as bits."""
+        book = self._book
+        yes = book.votes.get((ballot.round, ballot.digest), 0)
+        for vote in book.ranged.get(ballot.round, ()):
+            rivals = (other for other in book.ballots[ballot.round] if ballot.term < other.term <= vote.term)
+            if vote.term >= ballot.term and not any(rivals):
                 yes |= 1 << vote.node
-            else:
-                maybe |= 1 << vote.node
-        for node in range(book.size):
-            if book.may_have_voted(node, index, ballot.term):
-                maybe |= 1 << node
-        return yes & voters.nodes, maybe & voters.nodes
+        return yes
+
+    def _fewest_members(self, ballot: LoggedBallot) -> int:
+        """Return how many nodes could vote on a round at least, whichever `members` lines are missing.
+
+        A change of members is a round of its own and removes at most one voter. So only the rounds that are not known as
+        something else can have lowered the number: those without a decided ballot, except the first one of each term.
+        """
+        since, size, term = 0, self._book.first_size, 0
+        for index, voters in self._book.member_lists.items():
+            if since < index <= ballot.round and voters.term == ballot.term:  # a list of another leader may have been cut off
+                since, size, term = index, voters.size, voters.term
+        rounds, terms = self._decided_rounds_and_terms
+        with_messages = bisect_right(rounds, ballot.round) - bisect_right(rounds, since)
+        elections = bisect_right(terms, ballot.term) - bisect_right(terms, term)
+        return size - max(0, ballot.round - since - with_messages - elections)
+
+    @cached_property
+    def _decided_rounds_and_terms(self) -> tuple[list[int], list[int]]:
+        decided = [ballot for ballots in self._book.ballots.values() for ballot in ballots if self._is_decided(ballot)]
+        return sorted({ballot.round for ballot in decided}), sorted({ballot.term for ballot in decided})
+
+    def _find_round_without_ballot(self) -> bool:
+        """Go to the next round that a majority voted for, if no log has its ballot. Return whether there is one."""
+        for index in range(self._round + 1, self._round + _MAX_EMPTY_ROUNDS):
+            voters = self._book.voters_at(index)
+            if voters is None or index in self._book.ballots:
+                return False
+            if self._vote_counts[index] >= voters.majority:
+                self._round = index
+                self._sizes.add(voters.size)
+                return True
+        return False
+
+    @cached_property
+    def _vote_counts(self) -> Mapping[int, int]:
+        return self._book.count_votes()
 
     def votes_for(self, line: int) -> Sequence[Mapping[str, Any]]:
-        """What the logs say about the round that holds `line`."""
-        place = bisect_right(self._lines, line) - 1
-        if not self._book.size:
+        """Return what the logs say about the round that holds `line`."""
+        if not line:
             return []
-        ballots = self._book.at_offset.get(self._starts[place] if line < self._line else self._offset, ())
+        ballots = self._book.at_offset.get(self._starts[bisect_right(self._lines, line) - 1], ())
         return [event for index in dict.fromkeys(ballot.round for ballot in ballots) for event in self._book.about(index)]
 
-    def finish(self, size: int) -> tuple[Judged, ...]:
-        """The results for a file of this size."""
-        book = self._book
-        if not book.size:
-            needs = "logs with the nodes' `start` events"
-            return (Judged("majority", "", Findings(), needs), Judged("one-writer", "", Findings(), needs))
-        fewest, most = min(self._counts, default=book.size), max(self._counts, default=book.size)
-        votes = f"at least {most // 2 + 1} of {most} votes"
-        votes = votes if fewest == most else f"the votes of a majority of {fewest} to {most} nodes"
-        detail = f"{plural(self._proven, 'round')} with {votes}"
-        needs = ""
-        if self._unproven:
-            lines = names([str(line) for line in self._unproven])
-            detail += f"; {plural(len(self._unproven), 'round')} not proven"
-            where = f"the rounds at lines {lines}" if len(self._unproven) > 1 else f"the round at line {lines}"
-            needs = f"the complete logs of all nodes (for {where})"
-        elif not self._proven:
-            needs = "a round"
-        return (Judged("majority", detail, self._findings, needs), judge_writers(book, size))
+    def finish(self) -> tuple[Judged, ...]:
+        """Return the results of both rules."""
+        coverage = Coverage(self._proven, len(self._starts) - 1, "round")
+        majority = Judged("majority", self._describe(), self._findings, coverage, self._describe_missing())
+        return majority, judge_writers(self._book, self._starts)
+
+    def _describe(self) -> str:
+        if not self._sizes:
+            return ""
+        smallest = min(self._sizes)
+        largest = max(self._sizes)
+        if smallest == largest:
+            return f"{plural(self._proven, 'round')} with at least {largest // 2 + 1} of {largest} votes"
+        return f"{plural(self._proven, 'round')} with the votes of a majority of {smallest} to {largest} nodes"
+
+    def _describe_missing(self) -> str:
+        if not self._uncovered:
+            return "a round"
+        if not self._book.member_lists:
+            return "logs with the nodes' `start` events"
+        lines = names([str(line) for line in self._uncovered])
+        where = f"the rounds at lines {lines}" if len(self._uncovered) > 1 else f"the round at line {lines}"
+        return f"the complete logs of all nodes (for {where})"

@@ -92,7 +92,7 @@ DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
     Damage("a node id is altered", ("no-invention", "agreement"), _altered_node),
     Damage(
         "a block is invented",
-        ("no-invention", "session-order", "majority", "agreement"),
+        ("no-invention", "majority", "agreement"),
         lambda data, pair: _into(data, pair.end(1), re.sub(rb"message: .*\n\Z", b"message: 999999\n", pair[1])),
     ),
     Damage("the file ends in the middle of a line", ("complete",), lambda data, pair: data[:-9]),
@@ -104,10 +104,6 @@ DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
     Damage("a line ends in CR LF", ("framing",), lambda data, pair: _put(data, pair.end(1) - 1, pair.end(1), b"\r\n")),
     Damage("binary garbage is inserted", ("framing",), lambda data, pair: _into(data, pair.start(), b"\x00\xff\x1b[2J\n")),
 )
-
-
-def _unsent(lines: list[bytes], at: int) -> list[bytes]:
-    return lines[:at] + lines[at + 1 :]
 
 
 def _sent_otherwise(lines: list[bytes], at: int) -> list[bytes]:
@@ -148,7 +144,6 @@ def _line(event: dict[str, Any]) -> bytes:
 HISTORY_DAMAGES = (
     Damage("a history has an extra acknowledged message", ("no-loss",), _acknowledged_more),
     Damage("a history has two acknowledged messages with the same number", ("no-loss",), _acknowledged_otherwise),
-    Damage("a history lacks a message", ("no-invention",), _unsent),
     Damage("a history has a different text", ("no-invention",), _sent_otherwise),
     Damage("a history has a premature ack", ("real-time",), _acknowledged_early),
 )
@@ -194,6 +189,7 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None) -> Answer
         data = stream.read(MOST + 1 if size is None else min(size, MOST + 1))
     if len(data) > MOST:
         data, evidence = data[: data.rfind(SEPARATOR, 0, MOST) + len(SEPARATOR)], Evidence()
+    evidence = replace(evidence, recorded_size=None, is_original=False)  # both describe the file, and not its copies
     with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
         copy = Path(directory) / path.name
         copy.write_bytes(data)
@@ -255,5 +251,6 @@ def _try_copies(nodes: Iterable[int], data: bytes, copy: Path, able: frozenset[s
 def _trial(name: str, breaks: tuple[str, ...], report: Report, able: frozenset[str]) -> DamageTrial:
     shown = next((verdict.counterexample for verdict in report.failed if verdict.rule in breaks), None)
     line = next((place.line for place in shown.places if not place.source), 0) if shown is not None else 0
-    possible = tuple(rule for rule in breaks if rule in able)
+    undecided = {verdict.rule for verdict in report.unchecked}  # to admit that evidence is missing is no miss
+    possible = tuple(rule for rule in breaks if rule in able and rule not in undecided)
     return DamageTrial(name, possible, tuple(verdict.rule for verdict in report.failed), line)

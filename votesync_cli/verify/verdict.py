@@ -190,7 +190,8 @@ class Report:
             ("rule", "verdict", "detail"),
             tuple((verdict.rule, str(verdict.status), verdict.summary) for verdict in self.verdicts),
         )
-        broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in self.failed)
+        blamed = [verdict for verdict in self.failed if not verdict.damaged]
+        broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in blamed)
         strict = [STRICT] if self.exit_code == 3 else []
         return (rules, *self.counterexamples(), "", *broken, *self.notes, *strict, self.sentence)
 

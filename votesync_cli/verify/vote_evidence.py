@@ -1,18 +1,16 @@
 """The nodes' vote logs as evidence: who proposed, who voted, who was granted a turn and who wrote (docs/VOTELOG.md).
 
-Events are in the order of each node's own log; clocks are not used. Memory: one to two kilobytes per round. A node that
-is killed loses the lines it had not written yet, and a log may begin after the cluster did. Both are taken into account,
-so that a missing line is not mistaken for a missing vote.
+Any line may be missing or be read twice, so the book holds only what lines say, each fact once. What follows from the order
+or the absence of lines is left to `log_order`. Memory: one to two kilobytes per round.
 """
 
 from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from itertools import chain, pairwise
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from math import inf
 from typing import Any, NamedTuple
 
@@ -22,9 +20,9 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
 from votesync_cli.errors import check_format
+from votesync_cli.verify.log_order import GrantKey, LogOrder
 
-_MOST_NOOPS = 16  # rounds without events between two others: a leader begins its term with one
-_MOST_IN_A_BALLOT = 65_536  # rounds: a frame has 8 MiB, a round more than 128 bytes
+_MAX_ROUNDS_IN_BALLOT = 65_536  # a frame has 8 MiB, a round more than 128 bytes
 
 
 class LoggedBallot(NamedTuple):
@@ -72,295 +70,137 @@ class WrittenTurns(NamedTuple):
 
 
 class Granted(NamedTuple):
-    """A permission: the turns from `turn` on, each three numbers of `turns` (owner, start, end); `more` are not listed."""
+    """A permission: the turns from `turn` on, each three numbers of `turns` (owner, start, end); `more` are not listed.
+
+    `line_id` tells a second grant from a second copy of the same line.
+    """
 
     leader: int
     turn: int
     turns: array[int]
     more: int
-
-
-@dataclass(slots=True)
-class ProcessLife:
-    """One run of a node's process. `held`: the last round of its journal when it started; None where that is not logged.
-
-    `reach` is the last round that it spoke of, `end` the highest offset that it proposed up to, `place` how far its
-    granting came: its latest (term, 0) or the (term, round) of its latest grant.
-    """
-
-    held: int | None
-    clean: bool = False
-    reach: int = 0
-    end: int = 0
-    place: tuple[int, int] = (0, 0)
-
-    def may_have_lost(self, index: int, term: int) -> bool:
-        """Whether its last lines, which nobody has, may have told of a vote for round `index` of `term`."""
-        return not self.clean and (index > self.reach or term > self.place[0])
-
-
-@dataclass(slots=True)
-class NodeLog:
-    """One node's log, in its order. `is_successor`: its first journal was not the first in this seat, or the seat is new."""
-
-    lives: list[ProcessLife] = field(default_factory=list)
-    is_successor: bool = False
-    term: int = 0
-    granting: Event | None = None  # the grant whose round it has not reported written
-    turned: tuple[int, int, int] = (0, 0, 0)  # (term, round, attempt) of its latest turn or grant
+    line_id: int
 
 
 class VoteBook:
     """What the vote logs say, indexed for the rules."""
 
     def __init__(self) -> None:
-        self.size = 0  # the ids of all nodes that ever were members are below this; 0 where no log says it
-        self._voters: dict[int, Voters] = {}  # by the round from which on they vote
+        self.first_size = 0  # the number of first members; 0 where no log says it
+        self.member_lists: dict[int, Voters] = {}  # by the round from which on they vote
         self._changes: list[int] = []  # these rounds, in order
-        self.logs: dict[int, NodeLog] = {}
         self.ballots: dict[int, list[LoggedBallot]] = {}  # by round
         self.at_offset: dict[int, list[LoggedBallot]] = {}
         self.votes: dict[tuple[int, str], int] = {}  # nodes as bits
         self.ranged: dict[int, list[Ranged]] = {}
         self.decided: dict[int, set[str]] = {}
-        self.granted: dict[tuple[int, int, int], Granted] = {}
+        self.granted: dict[GrantKey, Granted] = {}
         self.leaders: dict[int, int] = {}  # by term
-        self._most: dict[int, int] = {}  # by round, see `unproposed`
-        self._unmatched: set[int] | None = None  # rounds with a vote for which no ballot is logged
-        self._begins: dict[int, float] = {}  # by node, see `begins_after`
-        self._proposals_begin: float | None = None  # the offset before which ballots may be missing
-        self.position = 0  # bytes of the file that leaders reported as written
-        self._written_by = array("q")  # `WrittenTurns`es, one behind the other
-        self.misdeeds: list[tuple[str, Sequence[Event]]] = []  # violations that a single log shows, with their lines
+        self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
+        self.position = 0  # bytes of the file that were reported as written
+        self.order = LogOrder()
         self.events = 0
-
-    # --- who may vote ---
-
-    def voters_at(self, index: int) -> tuple[Voters, Voters]:
-        """Who votes on a round, and who would if the latest change before it had been cut off the log, which no line tells."""
-        if len(self._changes) != len(self._voters):
-            self._changes = sorted(self._voters)
-        place = bisect_right(self._changes, index)
-        lists = [self._voters[change] for change in self._changes[max(0, place - 2) : place]] or [Voters(self.size)]
-        return lists[-1], lists[0]
-
-    # --- what may be missing ---
-
-    def begins_after(self, node: int) -> float:
-        """The last round of which the logs need not tell what this node did: its log is not here, or begins later."""
-        if node not in self._begins:
-            log = self.logs.get(node)
-            held = log.lives[0].held if log is not None else None
-            self._begins[node] = inf if held is None else max(held, self._left(node))
-        return self._begins[node]
-
-    def _left(self, node: int) -> float:
-        """When the member left that was in this seat before the one whose log is here; 0 if there was none."""
-        if not self.logs[node].is_successor:
-            return 0
-        was_first = was_member = node < self._voters.get(0, Voters(0)).size
-        left = 0
-        for change, voters in sorted(self._voters.items()):
-            if voters.nodes >= 0:
-                is_member = bool(voters.nodes >> node & 1)
-                left = change if was_member and not is_member else left
-                was_member = is_member
-        return left or (inf if was_first else 0)
-
-    def may_have_voted(self, node: int, index: int, term: int) -> bool:
-        """Whether this node may have voted in `term` or later for round `index` of that term though no line says so."""
-        if index <= self.begins_after(node):
-            return True
-        lives = self.logs[node].lives
-        for life, following in pairwise(lives):
-            if life.may_have_lost(index, term) and index <= (following.held or 0):
-                return True
-        return lives[-1].may_have_lost(index, term)
-
-    def may_have_proposed(self, offset: int) -> bool:
-        """Whether a ballot at this offset may have been cast though no line says so."""
-        if self._proposals_begin is None:
-            untold = max(map(self.begins_after, range(self.size)), default=0)
-            offsets = (ballots[0].offset for index, ballots in self.ballots.items() if index > untold)
-            self._proposals_begin = min(offsets, default=inf) if untold else 0
-        lives = (life for log in self.logs.values() for life in log.lives)
-        return offset < self._proposals_begin or any(not life.clean and life.end <= offset for life in lives)
-
-    def lacks_rival(self, ballot: LoggedBallot) -> bool:
-        """Whether a later leader may have proposed another round in its place, of which only the votes are logged."""
-        if self._unmatched is None:
-            logged = {(each.round, each.digest) for ballots in self.ballots.values() for each in ballots}
-            self._unmatched = {index for index, _ in self.votes.keys() - logged}
-        near = range(ballot.round - _MOST_NOOPS, ballot.round + _MOST_NOOPS)
-        return not self._unmatched.isdisjoint(near) and self.may_have_proposed(ballot.offset)
-
-    def may_have_granted(self, term: int, index: int) -> bool:
-        """Whether the leader of `term` may have granted a turn of a round though no line says so."""
-        leader = self.leaders.get(term)
-        if leader is None or index <= self.begins_after(leader):
-            return True
-        lives = self.logs[leader].lives
-        for life, following in pairwise(lives):  # a gap in a log may hide that it was elected, too
-            if not life.clean and life.place < (term, index) and index <= (following.held or 0):
-                return True
-        return any(not life.clean and life.place[0] == term and life.place[1] < index for life in lives)
-
-    def unproposed(self, after: int) -> int | None:
-        """The next round that a majority voted for though no log has its ballot, for its leader was killed."""
-        if not self._most:
-            for (index, _), nodes in self.votes.items():
-                self._most[index] = max(self._most.get(index, 0), nodes.bit_count())
-            for index, ranged in self.ranged.items():  # in one term, all votes for a round are for the same one
-                together = Counter(vote.term for vote in set(ranged))
-                self._most[index] = max(self._most.get(index, 0), *together.values())
-        for index in range(after + 1, after + _MOST_NOOPS):
-            if index in self.ballots:
-                return None
-            if self._most.get(index, 0) >= self.voters_at(index)[0].majority:
-                return index
-        return None
-
-    # --- filling ---
+        self._turns = array("q")  # the fields of each `WrittenTurns`, one after the other
 
     def add(self, event: Event) -> None:
-        """The next event of its node's log. Fields that are not what they should be make the event count nothing."""
-        node, kind = event["node"], event["event"]
-        if not 0 <= node < MAX_NODES:
+        """Add the next event of its node's log. An event with invalid fields is ignored."""
+        if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.position):
             return
         self.events += 1
-        if kind == "start":
-            self._start(event)
-            return
-        log = self.logs.setdefault(node, NodeLog([ProcessLife(None)]))
-        term = event.get("term")
-        if isinstance(term, int):
-            if term < log.term:
-                self._accuse(f"node {node} went back from term {log.term} to term {term}", event)
-            log.term = max(log.term, term)
-            log.lives[-1].place = max(log.lives[-1].place, (log.term, 0))
-        take = getattr(self, f"_{kind}", None)
+        take = getattr(self, f"_on_{event['event']}", None)
         if take is not None:
             try:
-                take(log, event)
-            except (KeyError, TypeError, ValueError, OverflowError):
+                take(event)
+            except (KeyError, TypeError, ValueError, OverflowError, IndexError):
                 self.events -= 1
 
-    def _accuse(self, what: str, *events: Event) -> None:
-        self.misdeeds.append((what, events))
+    def _on_start(self, event: Event) -> None:
+        size = int(event["nodes"])
+        last = int(event.get("last") or 0)
+        if not 0 < size <= MAX_NODES or event.get("joins"):
+            return
+        self.member_lists.setdefault(last, Voters(size))
+        if event.get("last") == 0:
+            self.first_size = min(self.first_size or size, size)
 
-    def _start(self, event: Event) -> None:
-        node, held = event["node"], event.get("last")
-        log = self.logs.setdefault(node, NodeLog())
-        if held == 0:  # it may be a new journal in this seat, which knows no term yet
-            log.term = 0
-            if event.get("joins"):
-                log.is_successor = not log.lives
-        log.lives.append(ProcessLife(held if isinstance(held, int) else None))
-        log.granting, log.turned = None, (0, 0, 0)  # grants are not stored: a late one may reach the next process
-        if isinstance(event.get("nodes"), int):
-            self.size = max(self.size, event["nodes"])
-            self._voters.setdefault(held if isinstance(held, int) else 0, Voters(event["nodes"]))
-
-    def _members(self, log: NodeLog, event: Event) -> None:
+    def _on_members(self, event: Event) -> None:
         """A new list of members counts from its own round on."""
-        index, ids = int(event["round"]), {int(node) for node in event["voters"]}
+        index = int(event["round"])
+        ids = {int(node) for node in event["voters"]}
         if not ids or not 0 <= min(ids) <= max(ids) < MAX_NODES:
             raise ValueError("no such nodes")
         voters = Voters(len(ids), sum(1 << node for node in ids), int(event["term"]))
-        self._voters[index] = max(voters, self._voters.get(index, voters), key=lambda one: one.term)
-        self.size = max(self.size, max(ids) + 1)
-        self._reach(log, index)
+        if index not in self.member_lists or self.member_lists[index].term < voters.term:
+            self.member_lists[index] = voters
 
-    def _dropped(self, log: NodeLog, event: Event) -> None:
-        """Lines are missing here, as between the end of a process and its next start."""
-        log.lives.append(ProcessLife(int(event["last"])))
-        log.granting = None
-
-    _thinned = _dropped
-
-    def _stop(self, log: NodeLog, event: Event) -> None:
-        log.lives[-1].clean = True
-
-    def _ballot(self, log: NodeLog, event: Event) -> None:
+    def _on_ballot(self, event: Event) -> None:
         numbers = (int(event[name]) for name in ("term", "node", "offset", "size", "count"))
         ballot = LoggedBallot(int(event["round"]), str(event["digest"]), *numbers)
-        self._lead(ballot.term, event)
-        self.ballots.setdefault(ballot.round, []).append(ballot)
-        self.at_offset.setdefault(ballot.offset, []).append(ballot)
-        self._yes(ballot.round, ballot.digest, ballot.leader)
-        self._reach(log, ballot.round)
-        log.lives[-1].end = max(log.lives[-1].end, ballot.offset + ballot.size)
+        self._add_leader(ballot.term, event)
+        known = self.ballots.setdefault(ballot.round, [])
+        if ballot not in known:
+            known.append(ballot)
+            self.at_offset.setdefault(ballot.offset, []).append(ballot)
+            self._add_vote(ballot.round, ballot.digest, ballot.leader)
 
-    def _vote(self, log: NodeLog, event: Event) -> None:
-        first, last, node = int(event["first"]), int(event["round"]), int(event["node"])
+    def _on_vote(self, event: Event) -> None:
+        first = int(event["first"])
+        last = int(event["round"])
         if not event.get("ok"):
             return
-        if not last - _MOST_IN_A_BALLOT < first <= last:
+        if not last - _MAX_ROUNDS_IN_BALLOT < first <= last:
             raise ValueError("no ballot is that large")
-        self._yes(last, str(event["digest"]), node)
+        self._add_vote(last, str(event["digest"]), event["node"])
         for index in range(first, last):
-            self.ranged.setdefault(index, []).append(Ranged(node, int(event["term"])))
-        self._reach(log, last)
+            vote = Ranged(event["node"], int(event["term"]))
+            known = self.ranged.setdefault(index, [])
+            if vote not in known:
+                known.append(vote)
 
-    def _decided(self, log: NodeLog, event: Event) -> None:
-        index, digest = int(event["round"]), str(event["digest"])
-        self.decided.setdefault(index, set()).add(digest)
+    def _on_decided(self, event: Event) -> None:
+        index = int(event["round"])
+        digest = str(event["digest"])
         for node in event["votes"]:
-            self._yes(index, digest, int(node))
-        self._reach(log, index)
+            self._add_vote(index, digest, int(node))
+        self.decided.setdefault(index, set()).add(digest)
 
-    def _grant(self, log: NodeLog, event: Event) -> None:
+    def _on_grant(self, event: Event) -> None:
         key = (int(event["term"]), int(event["round"]), int(event["attempt"]))
         turns = array("q", [int(cell) for owner, _, start, end in event["turns"] for cell in (owner, start, end)])
-        granted = Granted(int(event["node"]), int(event["turn"]), turns, int(event["more"]))
-        self._lead(key[0], event)
-        if key in self.granted:
-            self._accuse(f"attempt {key[2]} of round {key[1]} was granted twice in term {key[0]}", event)
-        elif key <= log.turned:
-            self._accuse(f"round {key[1]} was granted after a later grant by the same leader", event)
-        elif self._overlaps(log, key):
-            assert log.granting is not None
-            self._accuse(f"round {key[1]} was granted before round {log.granting['round']} was written", log.granting, event)
-        self.granted[key] = granted
-        log.granting = event
-        log.turned = key
-        self._reach(log, key[1])
-        log.lives[-1].place = max(log.lives[-1].place, key[:2])
+        line_id = hash((event["ts"], event.get("mono"), event.get("line")))
+        granted = Granted(event["node"], int(event["turn"]), turns, int(event["more"]), line_id)
+        offset = turns[1]
+        self._add_leader(key[0], event)
+        if self.granted.setdefault(key, granted) != granted:
+            self.order.add_violation(f"attempt {key[2]} of round {key[1]} was granted twice in term {key[0]}", event)
+            return
+        # A leader logs `written` only for the rounds that it proposed itself.
+        is_own = any(ballot.term == key[0] for ballot in self.ballots.get(key[1], ()))
+        self.order.on_grant(event, key, offset, expects_written=is_own)
 
-    def _overlaps(self, log: NodeLog, key: tuple[int, int, int]) -> bool:
-        """Whether an earlier round is still being written; of a round that another leader proposed the end is not logged."""
-        before = log.granting
-        if before is None or before["term"] != key[0] or before["round"] == key[1]:
-            return False
-        return any(ballot.term == key[0] for ballot in self.ballots.get(before["round"], ()))
-
-    def _written(self, log: NodeLog, event: Event) -> None:
+    def _on_written(self, event: Event) -> None:
         self.position = max(self.position, int(event.get("position", 0)))
-        if log.granting is not None and int(event["round"]) >= log.granting["round"]:
-            log.granting = None
+        self.order.on_written(event, int(event["round"]))
 
-    def _repair(self, log: NodeLog, event: Event) -> None:
-        self.position = max(self.position, int(event.get("end", 0)))
-        log.granting = None
+    def _on_repair(self, event: Event) -> None:
+        end = int(event.get("end", 0))
+        self.position = max(self.position, end)
+        if event.get("changed"):
+            self.repairs.add((int(event["start"]), end))
+        self.order.on_written(event, inf)
 
-    def _turn(self, log: NodeLog, event: Event) -> None:
+    def _on_turn(self, event: Event) -> None:
         key = (int(event["term"]), int(event["round"]), int(event["attempt"]))
-        stretches = [(event["node"], *key, int(number), int(start), int(end)) for number, start, end in event["turns"]]
-        self._written_by.extend(array("q", chain.from_iterable(stretches)))
-        if key < log.turned:
-            self._accuse(f"node {event['node']} wrote under an old grant although it knew of a newer one", event)
-        log.turned = max(log.turned, key)
-        self._reach(log, key[1])
+        rows = [(event["node"], *key, int(number), int(start), int(end)) for number, start, end in event["turns"]]
+        self._turns.extend(array("q", chain.from_iterable(rows)))
+        self.order.on_turn(event, key, rows[-1][-2])
 
-    def _lead(self, term: int, event: Event) -> None:
+    def _add_leader(self, term: int, event: Event) -> None:
         leader = self.leaders.setdefault(term, event["node"])
         if leader != event["node"]:
-            self._accuse(f"nodes {leader} and {event['node']} both led term {term}", event)
+            self.order.add_violation(f"nodes {leader} and {event['node']} both led term {term}", event)
 
-    def _reach(self, log: NodeLog, index: int) -> None:
-        log.lives[-1].reach = max(log.lives[-1].reach, index)
-
-    def _yes(self, index: int, digest: str, node: int) -> None:
+    def _add_vote(self, index: int, digest: str, node: int) -> None:
         if not 0 <= node < MAX_NODES:
             raise ValueError("no such node")
         key = (index, digest)
@@ -368,49 +208,46 @@ class VoteBook:
 
     # --- queries ---
 
-    def stretches(self) -> Iterator[WrittenTurns]:
-        """What was written, node by node in the order of its log."""
-        columns = [iter(self._written_by)] * len(WrittenTurns._fields)
+    def voters_at(self, index: int) -> Voters | None:
+        """Return who votes on a round, by the latest line about the members; None if there is no such line."""
+        if len(self._changes) != len(self.member_lists):
+            self._changes = sorted(self.member_lists)
+        if not self._changes:
+            return None
+        return self.member_lists[self._changes[max(0, bisect_right(self._changes, index) - 1)]]
+
+    def count_votes(self) -> Counter[int]:
+        """Return for each round the largest number of nodes that voted for the same content."""
+        counts = Counter[int]()
+        for (index, _), nodes in self.votes.items():
+            counts[index] = max(counts[index], nodes.bit_count())
+        for index, ranged in self.ranged.items():  # in one term, all votes for a round are for the same content
+            counts[index] = max(counts[index], *Counter(vote.term for vote in ranged).values())
+        return counts
+
+    def written_turns(self) -> Iterator[WrittenTurns]:
+        """Yield what was written, in the order of the logs. A line that was read twice appears twice."""
+        columns = [iter(self._turns)] * len(WrittenTurns._fields)
         return map(WrittenTurns._make, zip(*columns, strict=True))
 
     def about(self, index: int) -> Iterator[Mapping[str, Any]]:
-        """What the logs say about one round, as short events."""
+        """Yield what the logs say about one round, as short events."""
+        voters = self.voters_at(index)
         for ballot in self.ballots.get(index, ()):
             yield {"event": "ballot", **ballot._asdict()}
-            voters = nodes_of(self.votes.get((index, ballot.digest), 0))
+            yes = nodes_of(self.votes.get((index, ballot.digest), 0))
             decided = ballot.digest in self.decided.get(index, ())
-            votes = {"yes": voters, "of": self.voters_at(index)[0].size, "decided": decided}
+            votes = {"yes": yes, "of": voters.size if voters else None, "decided": decided}
             yield {"event": "votes", "round": index, "digest": ballot.digest, **votes}
         for vote in self.ranged.get(index, ()):
             yield {"event": "vote", "round": index, **vote._asdict()}
-        for stretch in self.stretches():
-            if stretch.round == index:
-                yield {"event": "turn", **stretch._asdict()}
+        for turns in dict.fromkeys(turns for turns in self.written_turns() if turns.round == index):
+            yield {"event": "turn", **turns._asdict()}
 
 
 def nodes_of(bits: int) -> list[int]:
     """The nodes of a set of bits, ascending."""
     return [node for node in range(bits.bit_length()) if bits >> node & 1]
-
-
-def _without_repeats(events: Iterable[Event]) -> Iterator[Event]:
-    """Skip what was read before: the log of a node that runs on is recorded with a run, and read from its beginning later.
-
-    A life of a node is known by its `start`. Of two copies of a log, one is the beginning of the other, if the events count
-    that were removed from it meanwhile (`thinned`).
-    """
-    furthest: Counter[object] = Counter()  # by life: how many of its events were read
-    reading: dict[int, tuple[object, int]] = {}  # by node: its life that is being read, if it has a name, and how far
-    for event in events:
-        node, kind = event["node"], event["event"]
-        life, count = reading.get(node, (None, 0))
-        if kind == "start":
-            life, count = (node, event["ts"], event["pid"]) if isinstance(event.get("pid"), int) else None, 0
-        count += event["count"] if kind == "thinned" and isinstance(event.get("count"), int) else 1
-        reading[node] = life, count
-        if life is None or count > furthest[life]:
-            furthest[life] = count
-            yield event
 
 
 def _decode(line: bytes) -> Event | None:
@@ -425,25 +262,56 @@ def _decode(line: bytes) -> Event | None:
     return event if is_event else None
 
 
-def load_votes(lines: Iterable[bytes]) -> VoteBook:
-    """Read vote logs: the lines of each node in the order of its log, those of different nodes in any.
+class _Recreation:
+    """Collects the events of the newest cluster, if the logs begin with an older one (`up --fresh`).
 
-    What `docker compose logs` puts before a line is passed over, and so is any line that is no event. A node that had
-    rounds and starts with none was made anew (`up --fresh`): what the logs say of the cluster before is forgotten.
+    A node was recreated if it starts with an empty journal after it had rounds. If that is true of only a minority, they
+    have lost their disks, and the cluster is the same.
     """
-    book, newest = VoteBook(), 0
-    remade, has_rounds = defaultdict[int, int](int), set[int]()
-    for event in _without_repeats(filter(None, (_decode(line[max(0, line.find(b"{")) :]) for line in lines))):
+
+    def __init__(self) -> None:
+        self.book = VoteBook()
+        self.had_rounds: dict[int, float] = {}  # by node: the time of the first of its events about a round
+        self.starts: dict[int, list[float]] = {}  # by node: the times at which it was recreated
+        self._generation = 0
+
+    @property
+    def is_majority(self) -> bool:
+        """Whether more than half of the nodes were recreated."""
+        return 2 * len(self.starts) > len(self.had_rounds)
+
+    def on_start(self, event: Event) -> None:
+        """Notice whether a node starts as a member of a new cluster."""
         node = event["node"]
+        is_empty = event.get("last") == 0 and not event.get("recovering") and not event.get("joins")
+        latest = max([self.had_rounds.get(node, inf), *self.starts.get(node, ())])
+        if is_empty and event["ts"] > latest:
+            self.starts.setdefault(node, []).append(event["ts"])
+            if len(self.starts[node]) > self._generation:
+                self._generation += 1
+                self.book = VoteBook()
+
+    def add(self, event: Event) -> None:
+        """Keep an event if it belongs to the newest cluster."""
+        starts = self.starts.get(event["node"])
+        if starts and len(starts) == self._generation and event["ts"] >= starts[-1]:
+            self.book.add(event)
+
+
+def load_votes(lines: Iterable[bytes]) -> VoteBook:
+    """Read vote logs, whole or in parts, in any order and any number of times.
+
+    What `docker compose logs` puts before a line is skipped, and so is any line that is no event.
+    """
+    book = VoteBook()
+    recreation = _Recreation()
+    for event in filter(None, (_decode(line[max(0, line.find(b"{")) :]) for line in lines)):
         if event["event"] == "start":
-            check_format(f"The vote log of node {node}", event.get("version"), votelog.VERSION)
-            if node in has_rounds and event.get("last") == 0 and not event.get("recovering") and not event.get("joins"):
-                remade[node] += 1
-                has_rounds.remove(node)
-        elif event.get("round"):
-            has_rounds.add(node)
-        if remade[node] > newest:
-            book, newest = VoteBook(), remade[node]
-        if remade[node] == newest:
-            book.add(event)
-    return book
+            check_format(f"The vote log of node {event['node']}", event.get("version"), votelog.VERSION)
+            recreation.on_start(event)
+        elif "round" in event:
+            recreation.had_rounds.setdefault(event["node"], event["ts"])
+        book.add(event)
+        if recreation.starts:
+            recreation.add(event)
+    return recreation.book if recreation.is_majority else book

@@ -20,7 +20,8 @@ def test_a_run_outlives_its_cluster(make_cluster):
     cluster.cli("kill", "1")
     cluster.cli("start", "1")
     before = verdict(cluster, "--run", "latest")  # it goes on, so the cluster is read
-    assert [rule for rule, status, _ in before if status != "PASS"] == ["no-invention"], "`send` keeps no history"
+    partly = ["session-order", "no-loss", "no-duplicate", "no-invention", "real-time"]
+    assert [rule for rule, status, _ in before if status != "PASS"] == partly, "`send --session` keeps no history"
     explained = cluster.rows("explain", "me:1", "--run", "latest")
     tail = cluster.rows("tail", "--no-follow", "--event", "round")
     cluster.cli("down")

@@ -29,7 +29,6 @@ def test_the_sample_of_the_readme_passes(tmp_path):
         ([(0, "a", 10, "1"), (1, "b", 9, "1")], "time"),
         ([(1, "a", 5, "1"), (0, "b", 5, "1")], "node id"),
         ([(10, "a", 5, "1"), (9, "b", 5, "1")], "node id"),
-        ([(1, "b", 5, "1"), (1, "a", 5, "1")], "session"),
     ],
 )
 def test_a_violation_of_order_has_both_blocks(tmp_path, rows, part):
@@ -45,6 +44,7 @@ VALID = {
     "older bodies, decimal times": b"".join(render_block(node, body) for node, body in OLDER.items()) + SEPARATOR,
     "times decrease between rounds": closed((0, "a", 9, "1")) + closed((0, "a", 5, "2")),
     "equal times of one session": closed((0, "a", 5, "1"), (0, "a", 5, "2")),
+    "any names of the text protocol": closed((1, "b", 5, "1"), (1, "a", 5, "1")),
     "equal times of two nodes": closed((0, "b", 5, "1"), (1, "a", 5, "1")),
 }
 
@@ -56,8 +56,7 @@ def test_order_accepts(tmp_path, name):
 
 def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path):
     rules = verdicts(tmp_path, closed((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
-    assert rules["order"].detail == "3 blocks to be sorted by time, node id and session within their rounds"
-    assert rules["session-order"].detail == "2 sessions should ascend by one"
+    assert rules["order"].detail == "3 blocks to be sorted by time and node id within their rounds"
     nothing = verdicts(tmp_path, b"nonsense\n")
     assert [nothing[rule].detail for rule in ("order", "session-order", "complete")] == ["", "", ""]
 
@@ -72,43 +71,25 @@ def test_order_is_checked_across_chunk_boundaries(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("texts", "why"),
+    ("texts", "where"),
     [
-        (["1", "2", "4"], "3 is missing"),
-        (["1", "2", "2"], "2 is repeated"),
-        (["1", "3", "2"], "2 is missing"),
-        (["7", "8", "10"], "9 is missing"),
+        (["1", "2", "4"], "session a has 4 after 2 in line 11"),
+        (["1", "2", "2"], "session a has 2 after 2 in line 11"),
+        (["21", "23", "22"], "session a has 23 after 21 in line 6"),
+        (["1", "hello", "2"], ""),
     ],
 )
-def test_session_order_finds_gaps_and_repeats(tmp_path, texts, why):
+def test_texts_without_a_history_need_not_count(tmp_path, texts, where):
     data = b"".join(closed((0, "a", 5, text), (1, "b", 6, "5" if n else "4")) for n, text in enumerate(texts[:2]))
-    data += closed((0, "a", 7, texts[2]))
-    verdict = verdicts(tmp_path, data)["session-order"]
-    assert verdict.status is Status.FAIL
-    assert why in verdict.counterexample.what
-    assert len(verdict.counterexample.places) == 2
-    assert verdict.counterexample.places[0].line < verdict.counterexample.places[1].line
+    verdict = verdicts(tmp_path, data + closed((0, "a", 7, texts[2])))["session-order"]
+    assert (verdict.status, str(verdict.coverage)) == (Status.NOT_CHECKED, "1 of 2 sessions")
+    assert verdict.detail == f"1 session ascends by one; {where}".removesuffix("; ")
+    assert "history of session a" in verdict.needs
 
 
-def test_session_order_finds_the_previous_block_in_an_earlier_chunk(tmp_path):
-    rows = [[(0, "a", 1, "1")], *[[(1, "b", 2, str(n))] for n in range(1, 4000)], [(0, "a", 3, "3")]]
-    verdict = verdicts(tmp_path, file_of(rows))["session-order"]
-    assert [place.line for place in verdict.counterexample.places] == [1, 4000 * 3 + 1]
-
-
-def test_session_order_ignores_non_numeric_texts(tmp_path):
-    rules = verdicts(tmp_path, closed((0, "a", 5, "hello"), (1, "b", 6, "1")) + closed((0, "a", 5, "7"), (1, "b", 6, "2")))
-    assert rules["session-order"].status is Status.PASS
-    assert "1 session with non-numeric texts" in rules["session-order"].detail
-    alone = verdicts(tmp_path, closed((0, "a", 5, "hello"), (0, "a", 5, "")))
-    assert alone["session-order"].status is Status.NOT_CHECKED
-
-
-def test_session_order_ignores_numbers_typed_by_people(tmp_path):
-    rounds = closed((0, "send-1f", 5, "7"), (1, "b", 6, "1")), closed((0, "send-1f", 5, "3"), (1, "b", 6, "2"))
-    rules = verdicts(tmp_path, b"".join(rounds))
-    assert rules["session-order"].status is Status.PASS
-    assert rules["session-order"].detail.startswith("1 session ")
+def test_a_file_in_another_format_is_shown_the_expected_form(tmp_path):
+    text = text_of(report(tmp_path, b"node 1: hello\nnode 2: world\n").page)
+    assert "  Mensagem: client <session> time: <microseconds> - message: <text>\n  " + "#" * 56 in text
 
 
 def test_session_order_treats_a_long_number_as_text(tmp_path):

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from verify_maker import Row, closed, failed, file_of, passed, verdicts, write_output
+from verify_maker import Row, closed, failed, file_of, number_history, passed, verdicts, write_output
 
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
@@ -56,7 +56,7 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path, order):
     rounds[4] = [(2, *rounds[4][0][1:])]  # through the node of the second try
     assert passed(verdicts(tmp_path, file_of(rounds), [first, second]))
     rules = verdicts(tmp_path, file_of(rounds[:4] + rounds[5:]), [first, second])
-    assert "message 5 of session till:1" in rules["no-loss"].counterexample.what
+    assert "line 13 has it as number 5: an earlier message is missing" in rules["no-loss"].counterexample.what
 
 
 def test_the_last_line_needs_no_newline(tmp_path):
@@ -83,9 +83,9 @@ def test_without_done_what_was_sent_last_may_be_missing(tmp_path):
 
 @pytest.mark.parametrize(("resumes_at", "status"), [(3, "NOT CHECKED"), (2, "FAIL")])
 def test_a_client_resumes_behind_the_lost_end_of_its_history_and_sends_nothing(tmp_path, resumes_at, status):
-    lines = [begins("a"), sent("a", 1, "x"), answer("a", 1), begins("a", resumes_at), answer("a", 3, "done")]
-    rules = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [put(tmp_path / "h.jsonl", *lines)])
-    assert rules["no-invention"].status == status
+    lines = [begins("a", exclusive=True), sent("a", 1, "x"), answer("a", 1), begins("a", resumes_at), answer("a", 3, "done")]
+    path = put(tmp_path / "h.jsonl", *number_history(lines))
+    assert verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])["no-invention"].status == status
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(tmp_path,
 
 
 def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path):
-    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done"))
+    path = put(tmp_path / "h.jsonl", *number_history([begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done")]))
     rules = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
     assert failed(rules) == {"no-loss", "no-invention"}
     shown = '"x" of time 51, was acknowledged, but line 1 of the file has "x" of time 53 under its number'
@@ -158,7 +158,16 @@ def test_the_same_message_sent_again_through_another_node_is_one(tmp_path):
 
 def retried(directory):
     """No answer to the first try; the second has a new time, goes to node 3 and is acknowledged at 150."""
-    return put(directory / "a.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3, time=77), answer("a", 1))
+    lines = [begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3, time=77), answer("a", 1)]
+    return put(directory / "a.jsonl", *number_history(lines))
+
+
+@pytest.mark.parametrize(("node", "time"), [(2, 51), (0, 60)])
+def test_a_history_without_line_numbers_may_lack_a_try(tmp_path, node, time):
+    """An import that is run again sends the same texts with new times, and the file has those of the first run."""
+    path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
+    rules = verdicts(tmp_path, closed((node, "a", time, "x")), [path])
+    assert (failed(rules), rules["no-invention"].status) == (set(), Status.NOT_CHECKED)
 
 
 @pytest.mark.parametrize(

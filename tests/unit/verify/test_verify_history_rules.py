@@ -10,6 +10,7 @@ from verify_maker import (
     file_of,
     good_rounds,
     history_lines,
+    number_history,
     passed,
     report,
     verdicts,
@@ -40,9 +41,8 @@ def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path):
     strange = closed((1, "probe", 900_000, "17"), (1, "probe", 900_001, "19"), (1, "probe", 900_002, "17"))
     data = file_of(ROUNDS) + strange
     rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
-    assert rules["session-order"].status is Status.PASS
-    assert rules["session-order"].detail == "3 sessions ascend by one; 1 session without a history"
-    assert verdicts(tmp_path, data)["session-order"].status is Status.FAIL, "a file alone does not tell who counts"
+    assert (rules["session-order"].status, str(rules["session-order"].coverage)) == (Status.NOT_CHECKED, "3 of 4 sessions")
+    assert not failed(verdicts(tmp_path, data))
 
 
 @pytest.mark.parametrize("texts", [["17", "19", "17"], ["paid", "sent", "done"]])
@@ -57,10 +57,10 @@ def test_a_program_with_a_history_may_send_anything_but_its_order_is_checked(tmp
     assert [place.line for place in swapped.counterexample.places] == [4, 7]
 
 
-def test_a_client_that_counts_from_another_number_must_leave_no_gap(tmp_path):
-    rounds = [[(0, "a", 5, text)] for text in ("0", "1", "2")]
-    rules = verdicts(tmp_path, file_of(rounds[::2]), write_histories(tmp_path, rounds))
-    assert "1 is missing" in rules["session-order"].counterexample.what
+def test_a_swap_shows_the_previous_block_in_an_earlier_chunk(tmp_path):
+    rounds = [[(0, "a", 1, "1")], *[[(1, "b", 2, str(n))] for n in range(1, 2000)], [(0, "a", 3, "2")]]
+    rules = verdicts(tmp_path, file_of([rounds[-1], *rounds[1:-1], rounds[0]]), write_histories(tmp_path, rounds))
+    assert [place.line for place in rules["session-order"].counterexample.places] == [1, 2000 * 3 + 1]
 
 
 def with_block(new: bytes) -> bytes:
@@ -72,14 +72,14 @@ def with_block(new: bytes) -> bytes:
 @pytest.mark.parametrize(
     ("damaged", "rules"),
     [
-        (b"", {"no-loss", "session-order"}),
-        (BLOCK * 2, {"no-duplicate", "session-order"}),
+        (b"", {"no-loss"}),
+        (BLOCK * 2, {"no-duplicate"}),
         (BLOCK.replace(b"message: 20", b"message: 21x"), {"no-invention", "no-loss"}),
         (BLOCK.replace(b"message: 20", b"message: 020"), {"no-invention", "no-loss"}),
         (BLOCK.replace(b"time: 1029", b"time: 1028"), {"no-invention", "no-loss"}),
         (BLOCK.replace(b"time: 1029", b"time: 01029"), {"no-invention", "no-loss"}),
         (BLOCK.replace(b"Container 1", b"Container 2"), {"no-invention"}),
-        (BLOCK[:-10] + b"\n", {"no-loss", "session-order"}),
+        (BLOCK[:-10] + b"\n", {"no-loss"}),
     ],
 )
 def test_each_damage_is_caught(tmp_path, damaged, rules):
@@ -92,10 +92,13 @@ def test_each_damage_is_caught(tmp_path, damaged, rules):
         assert by_rule[rule].violations == 1
 
 
-def test_a_distant_duplicate_shows_both_lines(tmp_path):
-    data = file_of(ROUNDS) + closed((1, "1", 1029, "20"))
-    shown = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))["no-duplicate"].counterexample
-    assert [place.line for place in shown.places] == [7 * 19 + 3, 7 * 40 + 1]
+@pytest.mark.parametrize("position", [30, 40])
+def test_a_distant_duplicate_shows_both_lines(tmp_path, position):
+    """Also after the end of the history: whoever continues the session does not read the same microsecond from a clock."""
+    rounds = [[(node, name, 1_790_000_000_000_001 + 2 * time, text) for node, name, time, text in rows] for rows in ROUNDS]
+    data = file_of([*rounds[:position], [rounds[19][1]], *rounds[position:]])
+    shown = verdicts(tmp_path, data, write_histories(tmp_path, rounds))["no-duplicate"].counterexample
+    assert [place.line for place in shown.places] == [7 * 19 + 3, 7 * position + 1]
     assert shown.places[0].text == shown.places[1].text
 
 
@@ -103,7 +106,8 @@ def test_two_messages_with_the_same_time_and_text_are_not_duplicates(tmp_path):
     rounds: list[list[Row]] = [[(0, "a", 5, "same"), (0, "a", 5, "same")]] * 3
     path = write_histories(tmp_path, rounds)
     assert not failed(verdicts(tmp_path, file_of(rounds), path))
-    assert failed(verdicts(tmp_path, file_of(rounds) + closed((0, "a", 5, "same")), path)) == {"no-duplicate"}
+    continued = verdicts(tmp_path, file_of(rounds) + closed((0, "a", 5, "same")), path)
+    assert (failed(continued), str(continued["no-duplicate"].coverage)) == (set(), "6 of 7 messages")
     assert failed(verdicts(tmp_path, file_of(rounds[:2]), path)) == {"no-loss"}
 
 
@@ -141,14 +145,51 @@ def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path):
     rules = verdicts(tmp_path, file_of(ROUNDS), paths)
     assert rules["no-invention"].status is Status.NOT_CHECKED
     assert "session 2" in rules["no-invention"].needs
-    assert "40 blocks of 1 session not" in rules["no-invention"].detail
-    assert rules["no-loss"].status is Status.PASS
+    for rule in HISTORY_RULES:
+        assert (rules[rule].status, str(rules[rule].coverage)) == (Status.NOT_CHECKED, "80 of 120 messages")
+    assert rules["no-loss"].summary.startswith("checked for only 80 of 120 messages; 80 acknowledged messages of 2 sessions")
 
 
-def test_an_invented_block_of_a_known_session_fails(tmp_path):
-    rules = verdicts(tmp_path, file_of(ROUNDS) + closed((1, "1", 5, "41")), write_histories(tmp_path, ROUNDS))
-    assert failed(rules) == {"no-invention"}
-    assert rules["no-invention"].counterexample.places[0].line == 7 * 40 + 1
+@pytest.mark.parametrize("position", [0, 20, 40])
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_an_extra_block_of_a_session_is_invented_only_if_nobody_else_uses_its_name(tmp_path, position, exclusive):
+    """`send --session` continues a session, and a client of the text protocol writes under any name at any time."""
+    own = [[rows[1]] for rows in ROUNDS]
+    lines = history_lines(own, "1")
+    path = write_history(tmp_path / "h.jsonl", [lines[0] | {"exclusive": exclusive}, *lines[1:]])
+    rules = verdicts(tmp_path, file_of([*own[:position], [(1, "1", 5, "21")], *own[position:]]), [path])
+    if exclusive:
+        assert failed(rules) == {"no-invention"}
+        assert rules["no-invention"].counterexample.places[0].line == 3 * position + 1
+    else:
+        assert (failed(rules), str(rules["no-invention"].coverage)) == (set(), "40 of 41 messages")
+
+
+def test_a_missing_resend_line_is_noticed_by_the_line_numbers(tmp_path):
+    lines = history_lines(ROUNDS, "1")
+    lines.insert(40, {"event": "resend", "session": "1", "from": 20, "to": 20, "node": 2, "mono": 1910})
+    thinned = [line for line in number_history(lines) if line["event"] != "resend"]
+    assert not failed(
+        verdicts(tmp_path, with_block(blocks((2, "1", 1029, "20"))), [write_history(tmp_path / "h.jsonl", thinned)])
+    )
+
+
+def test_a_history_that_its_client_has_trimmed_covers_the_rest(tmp_path):
+    own = [[rows[1]] for rows in ROUNDS]
+    lines = number_history(history_lines(own, "1"))
+    path = write_history(tmp_path / "h.jsonl", [lines[0] | {"from": 31, "batch_from": 1}, *lines[61:]])
+    assert str(verdicts(tmp_path, file_of(own), [path])["real-time"].coverage) == "10 of 40 messages"
+    assert failed(verdicts(tmp_path, file_of(own[:35] + own[36:]), [path])) == {"no-loss"}
+    assert failed(verdicts(tmp_path, file_of(own[1:]), [path])) == {"no-loss"}
+
+
+def test_parts_of_a_history_count_once_in_any_order(tmp_path):
+    own = [[rows[1]] for rows in ROUNDS]
+    lines = number_history(history_lines(own, "1"))
+    path = write_history(tmp_path / "h.jsonl", [*lines[50:], *lines[:9], *lines])
+    rules = verdicts(tmp_path, file_of(own), [path])
+    assert passed(rules)
+    assert rules["no-loss"].detail == "40 acknowledged messages of 1 session"
 
 
 def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path):
@@ -203,7 +244,7 @@ def test_a_killed_client_continues_the_same_history(tmp_path):
 
 
 def test_numbers_used_by_another_program_are_not_checked(tmp_path):
-    """A batch that begins behind a gap: the session was used by `send` meanwhile. A gap inside a batch is another thing."""
+    """A batch that begins behind a gap: the session was used by `send` meanwhile."""
     rounds: list[list[Row]] = [[(0, "a", 5 + n, str(n))] for n in range(1, 9)]
     lines = history_lines(rounds, "a")
     second = [line for line in lines if line.get("seq", 0) >= 6]
@@ -212,9 +253,7 @@ def test_numbers_used_by_another_program_are_not_checked(tmp_path):
     path = write_history(tmp_path / "h.jsonl", [lines[0], *first, lines[-1], again, *second, lines[-1]])
     rules = verdicts(tmp_path, file_of(rounds), [path])
     assert not failed(rules)
-    assert "2 blocks of 1 session not" in rules["no-invention"].detail
-    path = write_history(tmp_path / "h.jsonl", [lines[0], *first, *second, lines[-1]])
-    assert failed(verdicts(tmp_path, file_of(rounds), [path])) == {"no-invention"}
+    assert str(rules["no-invention"].coverage) == "6 of 8 messages"
 
 
 @pytest.mark.parametrize("value", [None, "x", [], -1, 10**30, 2**62, True, {"a": 1}])

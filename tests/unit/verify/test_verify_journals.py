@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from verify_maker import blocks, closed, file_of, good_rounds, verdicts, write_output
+from verify_maker import blocks, closed, file_of, good_rounds, report, verdicts, write_output
+from votes_maker import book_of, logs_of
 
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
@@ -35,11 +36,17 @@ def chain(contents: Sequence[Sequence[tuple[int, str, int, str]]], after: Round 
 
 
 def write(
-    directory: Path, node: int, rounds: Sequence[Round], decided: int, synced: int = 0, cut: Sequence[Round] = ()
+    directory: Path,
+    node: int,
+    rounds: Sequence[Round],
+    decided: int,
+    synced: int = 0,
+    cut: Sequence[Round] = (),
+    nodes: int = 5,
 ) -> Path:
     """A journal with these rounds; with `cut`, those were there first and are replaced."""
     place = directory / f"cluster_sync_{node + 1}"
-    journal = Journal.open(OsStorage(), str(place), TAG, node, 65536, lambda *_: None)
+    journal = Journal.open(OsStorage(), str(place), TAG, node, 65536, lambda *_: None, range(nodes))
     if cut:
         journal.append(0, list(cut), 0, 0)
     journal.append(0, list(rounds), decided, synced)
@@ -66,25 +73,36 @@ def test_equal_journals_and_their_rendering_pass(tmp_path):
 
 
 @pytest.mark.parametrize("size", [0, 1, 100, 300, 500])
-def test_the_file_may_be_behind(tmp_path, size):
-    five(tmp_path)
-    assert judged(tmp_path, file_of(ROUNDS)[:size]).status is Status.PASS
+def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_path, size):
+    rounds = five(tmp_path, decided=9)
+    verdict = judged(tmp_path, file_of(ROUNDS)[:size])
+    assert (verdict.status, verdict.coverage.checked, verdict.coverage.total) == (Status.NOT_CHECKED, size, rounds[-1].end)
+    assert (
+        verdicts(tmp_path, file_of(ROUNDS)[:size], journals=journal_dirs(tmp_path), is_running=True)["agreement"].status
+        == "PASS"
+    )
+
+
+def test_a_last_round_that_was_decided_and_written_must_be_in_the_file(tmp_path):
+    five(tmp_path, decided=9)
+    evidence = {"journals": journal_dirs(tmp_path), "votes": book_of(logs_of(ROUNDS)), "is_original": True}
+    assert "were decided and written" in verdicts(tmp_path, file_of(ROUNDS[:-1]), **evidence)["agreement"].counterexample.what
 
 
 def test_the_file_must_contain_what_is_known_to_be_fsynced(tmp_path):
     rounds = five(tmp_path, synced=8)
-    assert judged(tmp_path, file_of(ROUNDS)[: rounds[7].end]).status is Status.PASS
+    assert judged(tmp_path, file_of(ROUNDS)[: rounds[7].end]).status is Status.NOT_CHECKED
     assert judged(tmp_path, file_of(ROUNDS)[: rounds[7].end - 1]).status is Status.FAIL
 
 
 def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
     rounds = chain(ROUNDS)
     for node in range(3):
-        write(tmp_path, node, rounds, 10, synced=5 if node == 2 else 10)
+        write(tmp_path, node, rounds, 10, synced=5 if node == 2 else 10, nodes=3)
     copies = {node: tmp_path / f"{node}.txt" for node in range(3)}
     for node, path in copies.items():
         path.write_bytes(file_of(ROUNDS[:5] if node == 2 else ROUNDS))
-    evidence = Evidence(journals=journal_dirs(tmp_path), copies=copies)
+    evidence = Evidence(journals=journal_dirs(tmp_path), copies=copies, is_running=True)
 
     def status():
         return next(verdict.status for verdict in check(copies[2], evidence).verdicts if verdict.rule == "agreement")
@@ -149,7 +167,13 @@ def test_only_members_make_a_majority(tmp_path, voters):
     """A cluster of one node is to grow to three; the first one has rounds that the others are still to get."""
     rounds = _listed(chain(ROUNDS), voters) if voters else chain(ROUNDS)
     for node in range(3):
-        write(tmp_path, node, rounds if node == 0 else rounds[:6] if voters else [], 6 if node == 0 else 0)
+        write(
+            tmp_path,
+            node,
+            rounds if node == 0 else rounds[:6] if voters else [],
+            6 if node == 0 else 0,
+            nodes=3 if voters else 1,
+        )
     assert judged(tmp_path, file_of(ROUNDS)).status is (Status.PASS if voters < 2 else Status.FAIL)
 
 
@@ -178,6 +202,37 @@ def test_an_unreadable_journal_is_reported(tmp_path):
     assert verdict.status is Status.NOT_CHECKED
     assert "cluster_sync_4" in verdict.needs
     assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL
+
+
+def _flip(directory: Path, node: int, offset: int) -> None:
+    path = directory / f"cluster_sync_{node + 1}" / "journal" / "00000001.log"
+    data = bytearray(path.read_bytes())
+    data[offset] ^= 1
+    path.write_bytes(data)
+
+
+@pytest.mark.parametrize(("nodes", "named"), [((1,), "journal of node 1"), ((1, 2, 3), "journals of node 1, node 2, node 3")])
+def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, named):
+    five(tmp_path)
+    for node in nodes:
+        _flip(tmp_path, node, 500)
+    result = report(tmp_path, file_of(ROUNDS), journals=journal_dirs(tmp_path))
+    assert result.summary.text.startswith(f"Damage in the {named} violates agreement; no fault was found in the file")
+    shown = result.failed[0].counterexample
+    assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
+    assert "`votesync replace 1`" in shown.hint
+
+
+def test_a_damaged_header_fails(tmp_path):
+    five(tmp_path)
+    _flip(tmp_path, 3, 20)
+    assert "the journal of cluster_sync_4 is damaged: the header of" in judged(tmp_path, file_of(ROUNDS)).counterexample.what
+
+
+def test_the_journal_of_a_node_that_is_behind_does_not_accuse_the_file(tmp_path):
+    write(tmp_path, 4, chain(ROUNDS[:6]), 6)
+    verdict = judged(tmp_path, file_of(ROUNDS))
+    assert (verdict.status, verdict.coverage.checked) == (Status.NOT_CHECKED, len(file_of(ROUNDS[:6])))
 
 
 def test_journals_are_not_modified(tmp_path):

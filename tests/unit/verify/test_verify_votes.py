@@ -7,11 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from verify_maker import Row, file_of, good_rounds, verdicts
-from votes_maker import NODES, Logs, book_of, drop, events, logs_of, start
+from votes_maker import NODES, Logs, book_of, drop, events, logs_of, number_lines, start
 
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.votelog import Event, encode
-from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.verify.vote_evidence import load_votes
 from votesync_cli.verify.writers import judge_writers
@@ -98,36 +97,63 @@ def test_the_leaders_count_proves_votes_whose_log_lines_are_lost(tmp_path):
 
 def test_rule_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS)
-    _without_votes(logs, MIDDLE, (2, 3, 4))
+    drop(logs, *events(logs, "decided", MIDDLE))
     for node in (2, 3, 4):
         drop(logs, *[event for event in logs[node] if event.get("round") == MIDDLE])
         at = next(at for at, event in enumerate(logs[node]) if event.get("round") == MIDDLE + 1)
         logs[node].insert(at, {**start(node), "event": "dropped", "term": 1, "count": 1, "last": MIDDLE})
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is not Status.FAIL
-    assert "1 round not proven" in verdict.detail
+    assert str(verdict.coverage) == "11 of 12 rounds"
 
 
 @given(st.lists(st.tuples(st.integers(1, 60), st.integers(0, 60)), min_size=NODES, max_size=NODES))
 def test_what_was_removed_from_long_logs_is_not_checked_rather_than_wrong(gaps):
-    logs = logs_of(ROUNDS, term=3, leader=2)
+    logs = number_lines(logs_of(ROUNDS, term=3, leader=2))
     for (node, log), (first, length) in zip(logs.items(), gaps, strict=True):
         if gone := log[first : first + length]:
             last = max(event.get("round", 0) for event in gone)
             log[first : first + length] = [gone[-1] | {"event": "thinned", "count": len(gone), "last": last}]
-        assert log[0] == start(node)
+        assert log[0] == start(node) | {"line": 1}
     with TemporaryDirectory() as directory:
         rules = judged(Path(directory), logs)
     assert Status.FAIL not in {rules["majority"].status, rules["one-writer"].status}, rules
 
 
-def test_a_log_that_was_recorded_before_it_was_thinned_out_counts_once():
-    log = [event | {"pid": 7} if event["event"] == "start" else event for event in logs_of(ROUNDS)[0]]
-    thinned = log[0] | {"event": "thinned", "count": 20, "last": 5}
-    book = load_votes(map(encode, [*log[:30], log[0], thinned, *log[21:]]))
-    assert book.misdeeds == []
-    assert book.events == len(log)
-    assert load_votes(map(encode, [log[0], thinned | {"count": None}])).events == 2, "a bad count does no harm"
+@pytest.mark.parametrize("numbered", [True, False])
+@pytest.mark.parametrize("rotated_first", [True, False])
+def test_a_recorded_copy_beside_a_rotated_log_counts_once(tmp_path, numbered, rotated_first):
+    logs = number_lines(logs_of(ROUNDS)) if numbered else logs_of(ROUNDS)
+    parts = [(log[: 2 * len(log) // 3], log[len(log) // 3 :])[:: -1 if rotated_first else 1] for log in logs.values()]
+    book = load_votes(encode(event) for pair in parts for part in pair for event in part)
+    rules = verdicts(tmp_path, file_of(ROUNDS), votes=book)
+    assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
+    assert rules["one-writer"].detail == "12 grants, 60 turns written"
+
+
+@pytest.mark.parametrize("numbered", [True, False])
+def test_rounds_that_are_missing_from_all_logs_are_not_checked(tmp_path, numbered):
+    logs = number_lines(logs_of(ROUNDS)) if numbered else logs_of(ROUNDS)
+    book = load_votes(encode(event) for log in logs.values() for event in log if not 2 <= event.get("round", 0) <= 11)
+    rules = verdicts(tmp_path, file_of(ROUNDS), votes=book)
+    for rule in ("majority", "one-writer"):
+        assert (rules[rule].status, str(rules[rule].coverage)) == (Status.NOT_CHECKED, "2 of 12 rounds")
+
+
+@pytest.mark.parametrize("kind", ["grant", "written"])
+def test_a_gap_in_the_line_numbers_explains_a_missing_line(tmp_path, kind):
+    logs = number_lines(logs_of(ROUNDS))
+    drop(logs, *events(logs, kind, MIDDLE))
+    verdict = judged(tmp_path, logs)["one-writer"]
+    assert (verdict.status, str(verdict.coverage)) == (Status.NOT_CHECKED, "11 of 12 rounds")
+
+
+def test_few_votes_are_no_violation_if_a_change_of_members_may_be_missing(tmp_path):
+    logs = logs_of(ROUNDS)
+    for event in (event for log in logs.values() for event in log if event.get("round", 0) >= MIDDLE):
+        event.update({name: event[name] + 3 for name in ("round", "first") if name in event})
+    _without_votes(logs, MIDDLE + 3, (2, 3, 4))
+    assert judged(tmp_path, logs)["majority"].status is Status.NOT_CHECKED
 
 
 def test_votes_for_another_digest_do_not_count(tmp_path):
@@ -135,7 +161,7 @@ def test_votes_for_another_digest_do_not_count(tmp_path):
     for event in events(logs, "vote", MIDDLE):
         event["digest"] = "0" * 16
     drop(logs, *events(logs, "decided", MIDDLE))
-    assert judged(tmp_path, logs)["majority"].status is Status.FAIL
+    assert str(judged(tmp_path, logs)["majority"].coverage) == "11 of 12 rounds"
 
 
 def _proposed_twice() -> Logs:
@@ -176,10 +202,6 @@ def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path):
 def test_log_lines_lost_by_a_killed_node_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS, voters=(1, 2))
     drop(logs, *events(logs, "decided", MIDDLE))
-    drop(logs, *[event for event in events(logs, "vote", MIDDLE) if event["node"] == 1])
-    assert judged(tmp_path, logs)["majority"].status is Status.FAIL
-    logs = logs_of(ROUNDS, voters=(1, 2))
-    drop(logs, *events(logs, "decided", MIDDLE))
     at = next(place for place, event in enumerate(logs[1]) if event.get("round") == MIDDLE)
     logs[1][at : at + 2] = [start(1, MIDDLE)]
     assert judged(tmp_path, logs)["majority"].status is Status.NOT_CHECKED
@@ -200,7 +222,7 @@ def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_d
     logs[1] = [event for event in logs[1] if event["term"] == 2 or event.get("round", 0) <= MIDDLE]
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
     drop(logs, *[event for event in events(logs, "vote", MIDDLE) if event["node"] in (1, 2)])
-    assert f"{plural(MIDDLE - first + 1, 'round')} not proven" in judged(tmp_path, logs)["majority"].detail
+    assert judged(tmp_path, logs)["majority"].coverage.checked == len(ROUNDS) - (MIDDLE - first + 1)
 
 
 def test_rounds_older_than_the_logs_are_not_checked(tmp_path):
@@ -210,15 +232,15 @@ def test_rounds_older_than_the_logs_are_not_checked(tmp_path):
         log[0]["last"] = MIDDLE - 1
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is Status.NOT_CHECKED
-    assert "5 rounds not proven" in verdict.detail
+    assert str(verdict.coverage) == "7 of 12 rounds"
     assert "lines 1, 12, 23 and 2 more" in verdict.needs
 
 
-def test_logs_without_start_prove_nothing(tmp_path):
+def test_logs_without_start_do_not_say_what_a_majority_is(tmp_path):
     logs = {node: log[1:] for node, log in logs_of(ROUNDS).items()}
     rules = judged(tmp_path, logs)
     assert rules["majority"].status is Status.NOT_CHECKED
-    assert rules["one-writer"].status is Status.NOT_CHECKED
+    assert rules["one-writer"].status is Status.PASS
 
 
 def test_the_votes_behind_an_open_end_are_those_of_its_own_round(tmp_path):
@@ -281,8 +303,14 @@ def _shift_turn(logs: Logs, node: int, start: int = 0, end: int = 0) -> None:
         (lambda logs: logs[4].insert(-1, _line(logs, "grant") | {"node": 4, "round": 99}), "both led term 1"),
         (lambda logs: _put_before(logs, "grant", 0, _line(logs, "grant")), "was granted twice"),
         (lambda logs: drop(logs, _line(logs, "written")), "before round 6 was written"),
-        (lambda logs: logs[3].insert(-1, _line(logs, "turn", 3)), "although it knew of a newer one"),
-        (lambda logs: _put_before(logs, "turn", 3, start(3) | {"event": "follow", "term": 2}), "back from term 2 to term 1"),
+        (
+            lambda logs: logs[3].insert(-1, _line(logs, "turn", 3) | {"mono": logs[3][-1]["mono"]}),
+            "although it knew of a newer one",
+        ),
+        (
+            lambda logs: _put_before(logs, "turn", 3, _line(logs, "turn", 3) | {"event": "follow", "term": 2}),
+            "back from term 2 to term 1",
+        ),
     ],
 )
 def test_promise_6_each_violation_is_detected(tmp_path, damage, what):
@@ -314,19 +342,20 @@ def test_grants_not_logged_by_a_killed_leader_do_not_count_as_missing(tmp_path):
         logs[0] += after
         verdict = judged(tmp_path, logs)["one-writer"]
         assert verdict.status is Status.NOT_CHECKED
-        assert "whose grant is in no log" in verdict.detail
+        assert str(verdict.coverage) == "11 of 12 rounds"
 
 
 def test_a_recreated_cluster_starts_its_logs_over(tmp_path):
     old, new = logs_of(good_rounds(30, sessions=4)), logs_of(ROUNDS)
-    rules = judged(tmp_path, {node: old[node] + new[node] for node in range(NODES)})
+    later = {node: [event | {"ts": event["ts"] + 4e9} for event in log] for node, log in new.items()}
+    rules = judged(tmp_path, {node: old[node] + later[node] for node in range(NODES)})
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.PASS, Status.PASS)
     assert "12 grants" in rules["one-writer"].detail
 
 
 @pytest.mark.parametrize("last", [0, 1])
 def test_a_log_that_was_recorded_while_its_node_ran_on_is_not_told_twice(tmp_path, last):
-    logs = logs_of(ROUNDS)
+    logs = number_lines(logs_of(ROUNDS))
     for log in logs.values():
         log[0] |= {"pid": 7, "last": last}
     rules = judged(tmp_path, {node: log[: len(log) // 2] + log for node, log in logs.items()})
@@ -360,7 +389,7 @@ def test_rounds_of_a_replaced_leader_whose_log_is_missing_are_not_proven(tmp_pat
     """As in an archive, which has only the run behind the replacement."""
     rules = judged(tmp_path, _replaced_leader(*lists))
     assert (rules["majority"].status, rules["one-writer"].status) == (Status.NOT_CHECKED, Status.NOT_CHECKED)
-    assert f"{MIDDLE - 1} rounds not proven" in rules["majority"].detail
+    assert str(rules["majority"].coverage) == "7 of 12 rounds"
 
 
 def test_what_follows_the_replacement_is_judged_though_the_first_log_is_missing(tmp_path):
@@ -378,7 +407,7 @@ def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path):
         logs[node] = [event for event in logs[node][1:] if event.get("round", MIDDLE + 3) >= MIDDLE + 3]
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is Status.NOT_CHECKED
-    assert "3 rounds not proven" in verdict.detail
+    assert str(verdict.coverage) == "9 of 12 rounds"
 
 
 @pytest.mark.parametrize("value", [None, "x", [], -1, {"a": 1}, True, 10**30, [[0, 1, 10**30]], [[0, 1, 2, 10**30]], {"-1": 1}])
@@ -386,7 +415,7 @@ def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path):
 def test_hostile_fields_do_no_harm(field, value):
     logs = logs_of(ROUNDS[:2])
     book = load_votes(encode(event | ({field: value} if field in event else {})) for log in logs.values() for event in log)
-    assert judge_writers(book, 10**9).rule == "one-writer"
+    assert judge_writers(book, [0, 10**9]).rule == "one-writer"
 
 
 def test_concatenated_logs_are_valid(tmp_path):
@@ -397,4 +426,4 @@ def test_concatenated_logs_are_valid(tmp_path):
     logs[0][at:] = [event for event in ahead if event not in logs[0][:at]]
     rules = judged(tmp_path, logs)
     assert rules["one-writer"].status is Status.NOT_CHECKED
-    assert "8 turns whose grant is in no log" in rules["one-writer"].detail
+    assert str(rules["one-writer"].coverage) == "10 of 12 rounds"

@@ -59,9 +59,16 @@ def write_histories(directory: Path, rounds: list[list[Row]]) -> list[Path]:
 
 
 def write_history(path: Path, lines: list[dict[str, Any]]) -> Path:
-    """One history file, in the client's own spelling."""
-    path.write_text("".join(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n" for line in lines), "utf-8")
+    """One history file, in the client's own spelling. Lines without a number get their own."""
+    text = "".join(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n" for line in number_history(lines))
+    path.write_text(text, "utf-8")
     return path
+
+
+def number_history(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Give the lines their numbers now, so that removing one leaves a gap."""
+    numbered = ("begin", "ok", "fail", "done")
+    return [line | {"line": line.get("line", n)} if line["event"] in numbered else line for n, line in enumerate(lines, 1)]
 
 
 def write_output(directory: Path, data: bytes) -> Path:

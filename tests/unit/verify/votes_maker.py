@@ -29,8 +29,14 @@ def logs_of(rounds: list[list[Row]], term: int = 1, leader: int = 0, voters: tup
 
 
 def book_of(logs: Logs) -> VoteBook:
-    """These logs as they are read; nodes in any order."""
-    return load_votes(encode(event) for node in sorted(logs, reverse=True) for event in logs[node])
+    """These logs as they are read, nodes in any order. Lines without a number get one, as if the node had logged just these."""
+    numbered = ({"line": line} | event for node in sorted(logs, reverse=True) for line, event in enumerate(logs[node], 1))
+    return load_votes(map(encode, numbered))
+
+
+def number_lines(logs: Logs) -> Logs:
+    """Give the lines their numbers now, so that removing one leaves a gap."""
+    return {node: [event | {"line": line} for line, event in enumerate(log, 1)] for node, log in logs.items()}
 
 
 def events(logs: Logs, kind: str, index: int) -> list[Event]:

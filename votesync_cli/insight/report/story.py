@@ -99,7 +99,7 @@ def _end(verdict: Report | None) -> Iterator[str]:
     if verdict is None:
         return
     if verdict.failed:
-        yield f"The file breaks {plural(len(verdict.failed), 'rule')}: {', '.join(one.rule for one in verdict.failed)}."
+        yield verdict.summary.text
     elif any(one.rule == "no-loss" and one.status is Status.PASS for one in verdict.verdicts):
         yield "Nothing was lost."
 

@@ -49,6 +49,8 @@ def headline(model: RunReport) -> tuple[str, str]:
     word = {0: "PASS", 1: "FAIL"}.get(model.verdict.exit_code, "NOT CHECKED")
     if word == "PASS" and model.verdict.unchecked:
         word += f", {plural(len(model.verdict.unchecked), 'rule')} not checked"
+    elif word == "PASS" and model.verdict.unchecked_bytes:
+        word += f", {plural(model.verdict.unchecked_bytes, 'byte')} not checked"
     return word, model.verdict.sentence
 
 

@@ -38,7 +38,7 @@ class TrialClient(ABC):
         self._reader = reader
         self._current = 0  # index of the node that answered last
         self._lock = threading.Lock()
-        history.begin(1, None)
+        history.begin(1, None, exclusive=True)
 
     def new_message(self, stamp: int, text: str | None = None) -> TrialMessage:
         """Create the next message; its text is its number unless one is given."""
@@ -73,6 +73,8 @@ class TrialClient(ABC):
         for message in self.messages:
             if message.sent and message.answered is None:
                 self._history.unknown(message.seq, now_mono())
+        acked = sum(message.answered is not None for message in self.messages)
+        self._history.done(acked, len(self.messages) - acked, 0, complete=acked == len(self.messages))
         self._history.close()
 
     def _note_sent(self, message: TrialMessage, node: int) -> None:

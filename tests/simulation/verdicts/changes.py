@@ -1,0 +1,211 @@
+"""What happens to a recorded run: its evidence becomes incomplete, or the run is corrupted."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+from node_runtime.disk.frames import FRAME_HEAD, FRAME_MAGIC
+from tests.simulation.truth import SEPARATOR, block_of
+from tests.simulation.verdicts.recording import Recording, Run
+
+BLOCK = re.compile(rb"(?m)^Container \d+ \nMensagem: .*\n")
+_NUMBER = re.compile(rb',"line":\d+')
+
+# --- incomplete evidence ---
+
+
+def reduce_evidence(run: Run, rng: Random) -> Run:
+    """Return the run with parts of its evidence removed, cut at either end, thinned, or given twice."""
+    return replace(
+        run,
+        histories=_reduce_logs(run.histories, rng),
+        votes=_reduce_logs(run.votes, rng),
+        journals=_reduce_journals(run.journals, rng) if rng.random() < 0.4 else (),
+        copies={node: path for node, path in run.copies.items() if rng.random() < 0.3},
+    )
+
+
+def _reduce_logs(logs: tuple[list[bytes], ...], rng: Random) -> tuple[list[bytes], ...]:
+    if rng.random() < 0.1:
+        return ()
+    parts = [_reduce_lines(log, rng) for log in logs for _ in range(rng.choice((0, 1, 1, 1, 1, 2)))]
+    if rng.random() < 0.3:
+        rng.shuffle(parts)
+    if len(parts) > 1 and rng.random() < 0.2:  # two of them in one file
+        parts[:2] = [parts[0] + parts[1]]
+    return tuple(parts)
+
+
+def _reduce_lines(lines: list[bytes], rng: Random) -> list[bytes]:
+    start, end = sorted(rng.randint(0, len(lines)) for _ in range(2))
+    share = rng.choice((0.05, 0.3, 0.7))
+    kind = re.search(rb'"event":"\w+"', rng.choice(lines))[0]
+    return rng.choice(
+        (
+            lambda: lines,
+            lambda: lines[start:],
+            lambda: lines[:end],
+            lambda: [*lines[: end - 1], lines[end - 1][:30] + b"\n"],
+            lambda: lines[:start] + lines[end:],
+            lambda: [line for line in lines if rng.random() > share],
+            lambda: [line for line in lines if kind not in line],
+            lambda: lines[:end] + lines[start:],
+        )
+    )()
+
+
+def _reduce_journals(journals: tuple[Path, ...], rng: Random) -> tuple[Path, ...]:
+    kept = [path for path in journals for _ in range(rng.choice((0, 1, 1, 1, 1, 1, 2)))]
+    return tuple(_reduce_journal(path, rng) if rng.random() < 0.3 else path for path in kept)
+
+
+def _reduce_journal(original: Path, rng: Random) -> Path:
+    path = _copy_directory(original)
+    file = rng.choice(sorted(file for file in path.rglob("*") if file.is_file()))
+    if file.suffix == ".log" and rng.random() < 0.6:
+        data = file.read_bytes()
+        file.write_bytes(data[: rng.randint(0, len(data.rstrip(b"\0")))])
+    else:
+        file.unlink()
+    if rng.random() < 0.3:  # as in a run that an earlier version recorded
+        for name in ("promised", "state"):
+            (path / name).unlink(missing_ok=True)
+    return path
+
+
+def _copy_directory(original: Path) -> Path:
+    return shutil.copytree(original, Path(tempfile.mkdtemp(dir=original.parent), original.name))
+
+
+def without_line_numbers(run: Run) -> Run:
+    """Return the evidence as version 0.2.0 and other people's programs write it.
+
+    A history without numbers cannot show that the `begin` after a reboot is missing, so those with a reboot keep theirs.
+    """
+
+    def strip(logs):
+        return tuple(
+            log if any(b"rebooted" in line for line in log) else [_NUMBER.sub(b"", line) for line in log] for log in logs
+        )
+
+    return replace(run, histories=strip(run.histories), votes=strip(run.votes))
+
+
+def with_text_protocol(recording: Recording, rng: Random) -> Run:
+    """Return the run as if one client had used the text protocol: without a history, and with any body or name.
+
+    The simulated nodes know only the JSON protocol, so the file is changed afterwards, and the journals are left out.
+    """
+    run = recording.run
+    client = rng.choice(recording.clients)
+    name = client.session.encode()
+    others = [other for other in recording.clients if not other.is_exclusive and not other.has_repeats]
+    lookalike = [other for other in others if other.clock == "microseconds" and other is not client]
+    body = b"says:  " + name
+    if lookalike and rng.random() < 0.7:
+        body = b"client " + rng.choice(lookalike).session.encode()
+    file = run.file.replace(b"\nMensagem: client " + name, b"\nMensagem: " + body)
+    blocks = BLOCK.findall(file)
+    if len({block.partition(b"\n")[2] for block in blocks}) < len(
+        {block.partition(b"\n")[2] for block in BLOCK.findall(run.file)}
+    ):
+        return run  # two clients have read the same microsecond, which happens only on the simulator's clock
+    histories = tuple(lines for lines in run.histories if b'"session":"%b"' % name not in lines[0])
+    return Run(file, histories, run.votes, has_copies=run.has_copies)
+
+
+# --- corruptions ---
+
+
+def _pick_block(data: bytes, rng: Random) -> re.Match[bytes]:
+    return rng.choice(list(BLOCK.finditer(data)))
+
+
+def _rounds(data: bytes) -> list[bytes]:
+    return [part + b"\n" + SEPARATOR for part in data.split(b"\n" + SEPARATOR)[:-1]]
+
+
+def flip_bit(data: bytes, rng: Random) -> bytes:
+    at = rng.randrange(len(data))
+    return data[:at] + bytes([data[at] ^ 1 << rng.randrange(8)]) + data[at + 1 :]
+
+
+def change_text(data: bytes, rng: Random) -> bytes:
+    end = _pick_block(data, rng).end()
+    return data[: end - 2] + b"?" + data[end - 1 :]
+
+
+def change_node(data: bytes, rng: Random) -> bytes:
+    at = _pick_block(data, rng).start() + len(b"Container ")
+    return data[:at] + b"9" + data[at + 1 :]
+
+
+def remove_block(data: bytes, rng: Random) -> bytes:
+    block = _pick_block(data, rng)
+    return (data[: block.start()] + data[block.end() :]).replace(b"\n" + SEPARATOR * 2, b"\n" + SEPARATOR)
+
+
+def repeat_block(data: bytes, rng: Random) -> bytes:
+    at = _pick_block(data, rng).start()
+    return data[:at] + _pick_block(data, rng)[0] + data[at:]
+
+
+def swap_blocks(data: bytes, rng: Random) -> bytes:
+    first, second = sorted((_pick_block(data, rng), _pick_block(data, rng)), key=re.Match.start)
+    if first.start() == second.start():
+        return data
+    return data[: first.start()] + second[0] + data[first.end() : second.start()] + first[0] + data[second.end() :]
+
+
+def move_round(data: bytes, rng: Random) -> bytes:
+    rounds = _rounds(data)
+    moved = rounds.pop(rng.randrange(len(rounds)))
+    rounds.insert(rng.randint(0, len(rounds)), moved)
+    return b"".join(rounds)
+
+
+def remove_round(data: bytes, rng: Random) -> bytes:
+    rounds = _rounds(data)
+    del rounds[rng.randrange(len(rounds))]
+    return b"".join(rounds)
+
+
+def remove_last_round(data: bytes, rng: Random) -> bytes:
+    return b"".join(_rounds(data)[:-1])
+
+
+def truncate(data: bytes, rng: Random) -> bytes:
+    return data[: rng.randrange(len(data))]
+
+
+def append_round(data: bytes, rng: Random) -> bytes:
+    return (
+        data + rng.choice((block_of(0, "c0", 1, "forged"), block_of(0, "other", 1, "1"), _pick_block(data, rng)[0])) + SEPARATOR
+    )
+
+
+FILE_CORRUPTIONS = (
+    *(flip_bit, change_text, change_node, remove_block, repeat_block, swap_blocks),
+    *(move_round, remove_round, remove_last_round, truncate, append_round),
+)
+
+
+def corrupt_journal(run: Run, rng: Random) -> Run:
+    """Flip a bit in a frame of a journal that is not compacted: older segments of the others are no longer needed."""
+    candidates = [path for path in run.journals if not list(path.glob("journal/*.base"))]
+    segments = [file for path in candidates for file in sorted(path.glob("journal/*.log")) if FRAME_MAGIC in file.read_bytes()]
+    if not segments:
+        return run
+    segment = rng.choice(segments)
+    data = bytearray(segment.read_bytes())
+    starts = [match.start() for match in re.finditer(FRAME_MAGIC, data)]
+    start = rng.choice(starts)
+    data[start + rng.randrange(FRAME_HEAD + int.from_bytes(data[start + 8 : start + 12], "little"))] ^= 1 << rng.randrange(8)
+    copy = _copy_directory(segment.parents[1])
+    (copy / "journal" / segment.name).write_bytes(data)
+    return replace(run, journals=tuple(copy if path == segment.parents[1] else path for path in run.journals))
