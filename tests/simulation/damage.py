@@ -6,13 +6,16 @@ import random
 
 from tests.simulation.disk import SimDisk
 from tests.simulation.membership import is_calm
-from tests.simulation.plan import MILLI
+from tests.simulation.plan import MEMBERS, MILLI
 from tests.simulation.rot import sound_frames
 
 
 def damage_old_data(world, node):
-    """Flip a bit or clear a sector in a running node's journal, before its older checkpoint, or in a checkpoint."""
+    """Flip a bit or clear a sector in a running node's journal or checkpoints, mostly before its older checkpoint."""
     if node.core is None or node.frozen or not _may_harm(world, node) or not is_calm(world):
+        return
+    if world.plan.keep == "all" and MEMBERS not in world.plan.kinds and world.rng.random() < 0.5:
+        _damage_recent_frame(world, node)
         return
     files = node.journal.checkpoints
     if len(files.files) < 2:
@@ -33,6 +36,15 @@ def damage_old_data(world, node):
         clear_sector(node, name, offset)
     else:
         node.disk.flip(name, offset, world.rng.randrange(8))
+
+
+def _damage_recent_frame(world, node):
+    """Flip a bit in a frame of the last segment. The last two frames are spared, where it could pass for a torn write."""
+    name = max(name for name in node.disk.names if name.endswith(".log"))
+    frames = sound_frames(node, name)[:-2]
+    if frames:
+        node.rot += 1
+        node.disk.flip(name, world.rng.choice(frames)[0] + 4, world.rng.randrange(8))
 
 
 def clear_sector(node, name, offset):

@@ -125,8 +125,8 @@ class Plan:
             return self
         if MEMBERS not in self.kinds and rng.random() < 0.3:
             return replace(self, kinds=self.kinds | {ROLLBACK})
-        if rng.random() < (0.6 if MEMBERS in self.kinds else 0.3):
-            return replace(self, kinds=self.kinds | {OLD_DAMAGE}, checkpoint_bytes=1024, segment_bytes=4096)
+        if rng.random() < (0.6 if MEMBERS in self.kinds else 0.2):
+            return replace(self, kinds=self.kinds | {OLD_DAMAGE}, checkpoint_bytes=2048, segment_bytes=4096)
         return self
 
     def with_members(self) -> Plan:

@@ -321,6 +321,12 @@ class SimNode:
             self.world.trace(self.id, {"event": "disk", "error": type(error).__name__})
             self._die(start)
             return
+        except JournalError as error:  # with no rounds in memory, even the next step may need a damaged one
+            if not (self.rot and self.world.plan.kinds and "cannot be read back" in str(error)):
+                raise
+            self.world.totals.happened["ended by damage"] += 1
+            self._die(start)
+            return
         self._arm()
 
     def _step(self, inputs: list[Input]) -> list[Input]:
