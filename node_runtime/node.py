@@ -18,7 +18,7 @@ from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import UNAVAILABLE, explain_timeout
 from node_runtime.core.members import expelled, objection
-from node_runtime.core.reads import LOG_END, readable_end
+from node_runtime.core.reads import LOG_END, give_up_late, readable_end
 from node_runtime.core.steps import (
     FILE,
     AddMember,
@@ -415,6 +415,7 @@ class Node:
             self._wait_for_room(out, error)
             intake, now = self._core.state.intake, self._clock.ticks()
             intake.tend(now)
+            give_up_late(self._core.state, now)
             self._duties.answer_all(intake.take_answers(now))
             self.gateway.flush()
         self._closed = False

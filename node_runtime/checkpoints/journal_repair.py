@@ -49,10 +49,10 @@ class JournalRepair:
         end = self._journal.last_index  # so that a pass ends even if the journal grows faster than it is read
         while (index := max(index, place.core.log.base.index + 1)) <= min(end, self._journal.last_index):
             reached = self._journal.check_rounds(index, SCRUB_BYTES)
-            if reached < index:
+            if reached < index and not self._is_sound(index):
                 gap = self._find_gap(index)
                 reached = index if gap is None else gap.last
-            index = reached + 1
+            index = max(reached, index) + 1
             if index <= end:
                 yield from place.rest(SCRUB_PAUSE)
         yield from place.rest(PASS_PAUSE - SECOND)

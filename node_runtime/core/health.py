@@ -102,7 +102,7 @@ def _check_progress(core: CoreState) -> Problem | None:
     in_time = core.now - max(MIN_STALL, 2 * core.timing.election_max) - core.election.slack
     if core.upto.answered < progress.awaited and progress.awaited_since < in_time:
         return _explain_stall(core)
-    if core.intake.stalled_since is not None and core.intake.stalled_since < in_time:
+    if core.intake.count and core.intake.stalled_since < in_time:
         return Problem(NO_QUORUM, "the messages of its clients are not being decided")
     return None
 

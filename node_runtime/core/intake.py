@@ -123,6 +123,7 @@ class Intake:
         self._retry = retry
         self._timeout = timeout
         self.due = 0  # when to call `tend`
+        self.stalled_since = 0  # when the slowest queue last made progress, as of the last `tend`
         self._sessions = log.sessions
         self.searches = Searches(log)
         self.queues: dict[str, SessionQueue] = {}
@@ -139,11 +140,6 @@ class Intake:
         self._others = 0  # how many these are
         self._has_searched = False
         self._behind: list[Answer] = []  # those that would overtake the answer to an older message
-
-    @property
-    def stalled_since(self) -> int | None:
-        """When the queue that has waited longest last made progress; None if nothing waits."""
-        return min(map(self._progress_of, filter(None, self.queues.values())), default=None)
 
     def _progress_of(self, queue: SessionQueue) -> int:
         """Return when a queue last made progress, in the sense of `tend`."""
@@ -436,6 +432,7 @@ class Intake:
             elif is_forwarded and queue.first > last and now >= queue.again:
                 self.outbox += map(_message_of, queue)
                 queue.again = now + max(self._retry, now - queue.since)
+        self.stalled_since = min(map(self._progress_of, filter(None, self.queues.values())), default=now)
         return before - self.count
 
     def _give_up(self, queue: SessionQueue) -> None:

@@ -68,7 +68,7 @@ def answer(core: CoreState) -> None:
         for question in reads.confirmed.popleft()[1]:
             _answer(core, question)
     if reads:
-        _give_up(core)
+        give_up_late(core, core.now)
 
 
 def _reply(core: CoreState, read: Read) -> None:
@@ -93,10 +93,10 @@ def _answer(core: CoreState, question: Question) -> None:
         intake.refuse_gap(message, question.client)
 
 
-def _give_up(core: CoreState) -> None:
+def give_up_late(core: CoreState, now: int) -> None:
     """Give up questions that have waited too long, or all of them if there is no leader."""
     reads = core.reads
-    late = core.now if core.role.leader is None else core.now - core.timing.ack_timeout
+    late = now if core.role.leader is None else now - core.timing.ack_timeout
     for questions in (reads.waiting, reads.under_way, *(questions for _, questions in reads.confirmed)):
         if questions and questions[0].since <= late:
             for question in questions:

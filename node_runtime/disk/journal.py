@@ -17,7 +17,7 @@ from node_runtime.disk.frames import (
     Frame,
     Owner,
 )
-from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.index import FramePlace, Resume, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
 from node_runtime.disk.replay import NOTHING, OnCheckpoint, OnFrame, Scan, Tail, segment_name
 from node_runtime.disk.segments import Segments
@@ -37,6 +37,7 @@ __all__ = ["HardState", "Journal"]
 
 LiveFrames = Generator[tuple[int, Frame, int], None, None]
 MAX_BROKEN = 16  # `.broken` files that a compacted journal keeps
+_MIN_FRAME_COST = 2048  # bytes that a small frame counts as in `check_rounds`, so that a call takes under a millisecond
 
 
 class Journal:
@@ -59,6 +60,7 @@ class Journal:
         self.checkpoints = CheckpointFiles(storage, self._directory, owner.tag)
         self.patches = PatchFiles(storage, self._directory, owner)
         self.suspects: set[int] = set()  # rounds that could not be read, until they are repaired
+        self._check_cursor: tuple[int, FramePlace | None] = (0, None)  # the round and the place after the last check
 
     @classmethod
     def open(
@@ -206,9 +208,11 @@ class Journal:
         If round `first` is damaged, it is added to the `suspects`. Raises: JournalGone, DiskError.
         """
         reached = first - 1
-        with closing(self._until_unreadable(self._live_frames(first))) as frames:
-            for _, frame, reached in frames:  # noqa: B007 - the last value is the result
-                max_bytes -= frame.end - frame.start
+        start = self._check_cursor[1] if self._check_cursor[0] == first else None
+        with closing(self._until_unreadable(self._live_frames(first, start))) as frames:
+            for segment, frame, reached in frames:
+                self._check_cursor = (reached + 1, FramePlace(segment, frame.end) if segment else None)
+                max_bytes -= max(frame.end - frame.start, _MIN_FRAME_COST)
                 if max_bytes <= 0:
                     break
         if reached < first:
@@ -392,8 +396,8 @@ class Journal:
                     raise
                 self.check_in_place()  # the whole journal may be gone
 
-    def _live_frames(self, wanted: int) -> LiveFrames:
-        """Yield the frames from round `wanted` on: those of a patch that has it, or else those of the segments."""
+    def _live_frames(self, wanted: int, start: FramePlace | None = None) -> LiveFrames:
+        """Yield the frames from round `wanted` on: those of a patch that has it, with segment 0, or those of the segments."""
         for patch in self.patches.holding(wanted):
             is_found = False
             with closing(self.patches.frames(patch, wanted)) as frames:
@@ -402,14 +406,14 @@ class Journal:
                     yield 0, frame, frame.after + frame.held
             if is_found:
                 return
-        yield from self._frames(wanted)
+        yield from self._frames(wanted, start)
 
-    def _frames(self, wanted: int) -> LiveFrames:
+    def _frames(self, wanted: int, start: FramePlace | None = None) -> LiveFrames:
         """The frames with the live rounds from `wanted` on, each with its segment and its last live round; ends at damage."""
         rounds = self._map if self._map.has(wanted) else self.checkpoints.map_of(wanted)
         if rounds is None:
             return
-        first, offset = rounds.find(wanted)
+        first, offset = start or rounds.find(wanted)
         for segment in range(first, self._segments.current + 1):
             with self._segments.reader(segment) as reader:
                 for frame in reader.frames(offset):

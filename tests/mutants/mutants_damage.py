@@ -30,7 +30,7 @@ MUTANTS = (
         "a node is healthy while its messages get lost",
         "99",
         "core/health.py",
-        "if core.intake.stalled_since is not None and core.intake.stalled_since < in_time:",
+        "if core.intake.count and core.intake.stalled_since < in_time:",
         "if False:",
     ),
     mutant(
