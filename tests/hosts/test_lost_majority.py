@@ -26,10 +26,10 @@ def test_a_cluster_is_recovered_on_the_host_that_is_left(three, lab):
         three.docker(1, "node", "update", "--availability", "drain", f"hosts-{three.name}-{host}")
     lab.votesync("up")
     lab.grows("after the recovery")
-    assert lab.votesync("file").startswith(before)
     assert not (lab.directory / ".votesync" / "recovery").exists()
 
     three.run("boot", 2)
     three.docker(1, "node", "update", "--availability", "active", f"hosts-{three.name}-2")
     lab.grows("while an old host is back")
     lab.finish(lost_votes=True)
+    assert lab.votesync("file").startswith(before)

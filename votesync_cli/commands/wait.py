@@ -66,7 +66,8 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         if len(running) != waiting:
             waiting = len(running)
             say(f"Waiting for {waiting} of {len(clients)} clients")
-        ready = [client.service for client in running if client.service in slow and client.state == "running"]
+        reachable = [client.service for client in running if client.state == "running" and not client.problem]
+        ready = [name for name in reachable if name in slow]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
         idle = set(filter(None, map(why_idle, running)))
