@@ -130,7 +130,7 @@ class _Gap:
         if last is not None:
             about = {name: last[name] for name in ("ts", "mono", "node", "event", "term") if name in last}
             note += votelog.encode(about | {"event": "thinned", "count": self._count, "last": self._round})
-        _punch(stream.fileno(), self.start, self.end - self.start)
+        punch_hole(stream.fileno(), self.start, self.end - self.start)
         os.pwrite(stream.fileno(), note, self.end - len(note))
 
 
@@ -157,7 +157,7 @@ def _last_hole(path: Path) -> int:
     return end
 
 
-def _punch(handle: int, start: int, size: int) -> None:
+def punch_hole(handle: int, start: int, size: int) -> None:
     """Give these bytes back to the disk; from then on they are zeros. Python has no function for that.
 
     Raises: OSError.

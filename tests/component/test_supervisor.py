@@ -195,6 +195,36 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin, tmp_pa
         assert len(now) < now[-1]
 
 
+def test_a_copy_that_is_over_its_limit_loses_what_its_supervisor_has_thinned_out(begin, tmp_path):
+    text = b"".join(b"%0100d\n" % number for number in range(10_000))
+    log = tmp_path / "state" / "log-a"
+    copy = tmp_path / "logs" / "toy.log-a"
+    for path in (log, copy):
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(text)
+    with connected("127.0.0.1", begin(RUN="a", LOG_BYTES=str(1 << 18)), "toy", None) as link:
+        until(lambda: link.ask("look").header["thinned"], "the log is thinned out")
+        sync_log(link, copy.parent, "toy")
+        assert copy.read_bytes() == text
+        sync_log(link, copy.parent, "toy", limit=1 << 18)
+    assert copy.read_bytes() == log.read_bytes()
+    assert copy.stat().st_blocks * 512 < 1 << 18
+
+
+def test_files_are_written_only_for_a_service_that_has_never_run(begin, tmp_path):
+    state = tmp_path / "state" / "data" / "state"
+    with connected("127.0.0.1", begin(sys.executable, "-c", "pass", START_IF="data/state"), "toy", None) as link:
+        link.ask("write", b"ab", file="data/state", start=0, length=4)
+        assert not state.exists(), "an incomplete file has no name"
+        link.ask("write", b"cd", file="data/state", start=4, length=3, last=True)
+        with pytest.raises(CommandFailed, match="not the service's"):
+            link.ask("write", b"x", file="../outside", last=True)
+        link.ask("start")
+        with pytest.raises(CommandFailed, match="refused"):
+            link.ask("write", b"x", file="data/state", last=True)
+    assert state.read_bytes() == b"ab\0\0cd\0"
+
+
 @pytest.mark.parametrize(
     "request_",
     [{"op": "read", "file": "../secret"}, {"op": "read", "file": "/etc/passwd"}, {"op": "run", "command": ["sh"]}, {"op": "x"}],

@@ -8,17 +8,22 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
+import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.bounded_log import LOG_BYTES, punch_hole
 from votesync_cli.engines.polling import each
 from votesync_cli.engines.swarm.link import SupervisorLink
 from votesync_cli.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.project_files import make_directory, using
 from votesync_cli.project.services import ComposeProject
+
+COPY_BYTES = 3 * LOG_BYTES
 
 _OVERLAP = 256  # bytes that tell whether a log still goes on where its copy ends
 _PIECE = 4 * 1024 * 1024  # bytes that a supervisor sends at a time
@@ -61,10 +66,10 @@ def mirrored_log(directory: Path, service: str) -> Path:
     return directory / f"{service}.log"
 
 
-def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 0.0) -> int:
+def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 0.0, limit: int = COPY_BYTES) -> int:
     """Fetch what the log has more than its copy; where that is nothing, wait up to `wait` seconds for it. Returns the bytes.
 
-    Raises: VotesyncError.
+    The copy keeps up to `limit` bytes of the lines that its host has dropped. Raises: VotesyncError.
     """
     about = link.ask("look").header
     name = str(about["log"])
@@ -79,12 +84,33 @@ def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 
         if overlap and is_there and not link.ask("read", file=name, start=at - len(overlap)).body.startswith(overlap):
             out.truncate(0)  # its host lost power, and with it the end of the log
             start = at = 0
+        still_on_host = int(about["log_size"]) - int(about["thinned"])
+        if sys.platform == "linux" and platform.disk_space(os.fstat(out.fileno())) > still_on_host + limit:
+            _drop_thinned_lines(link, name, out.fileno(), int(about["thinned"]))
         while True:
             header, piece = link.ask("read", file=name, wait=wait, start=at)
             platform.write_at(out.fileno(), piece, header["start"])
             if header["length"] < _PIECE:
                 return int(header["start"]) + len(piece) - start
             at = int(header["start"]) + _PIECE
+
+
+def _drop_thinned_lines(link: SupervisorLink, name: str, handle: int, end: int) -> None:
+    """Make the first `end` bytes of a copy equal to the log on the host, where they are mostly holes.
+
+    Raises: VotesyncError, OSError.
+    """
+    kept = []
+    at = 0
+    while at < end:  # first, so that a lost connection leaves the copy as it is
+        header, piece = link.ask("read", file=name, start=at)
+        start = int(header["start"])
+        kept += [(start + line.start(), line[0]) for line in re.finditer(rb"[^\0]+", piece[: max(0, end - start)])]
+        at = start + _PIECE
+    if end:
+        punch_hole(handle, 0, end)
+    for offset, lines in kept:
+        platform.write_at(handle, lines, offset)
 
 
 def _point(path: Path, copy: Path) -> None:
