@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from node_runtime.disk.frames import SEGMENT_HEADER, FrameReader, Owner, first_frame
+from node_runtime.disk.frames import SEGMENT_HEADER, FrameReader, Owner, decode_promised, first_frame
+from node_runtime.errors import NewerFormatError
 
 if TYPE_CHECKING:
     from tests.simulation.process import SimNode
@@ -28,8 +29,7 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
         disk.flip(STATE, rng.randrange(max(1, len(disk.content(STATE)))), rng.randrange(8))
         return True
     if what == "promised" and PROMISED in disk.names and disk.content(PROMISED):
-        disk.flip(PROMISED, rng.randrange(len(disk.content(PROMISED))), rng.randrange(8))
-        return True
+        return _flip_watermark(node, rng.randrange(len(disk.content(PROMISED))), rng.randrange(8))
     checkpoints = sorted(name for name in disk.names if name.endswith((".checkpoint", ".base", ".index")))
     if checkpoints and rng.random() < 0.4:
         name = rng.choice(checkpoints)
@@ -47,6 +47,17 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
         return False
     name, low, high = rng.choice(spans)
     disk.flip(name, rng.randrange(low, high), rng.randrange(8))
+    return True
+
+
+def _flip_watermark(node: SimNode, offset: int, bit: int) -> bool:
+    """Flip a bit, unless that gives the watermark both another version and a wrong checksum: later formats look like that."""
+    node.disk.flip(PROMISED, offset, bit)
+    try:
+        decode_promised(Owner(node.config().cluster_tag, node.id).seed, node.disk.content(PROMISED))
+    except NewerFormatError:
+        node.disk.flip(PROMISED, offset, bit)
+        return False
     return True
 
 

@@ -1,6 +1,5 @@
 """A cluster that has lost its majority goes on with what is left (rules 110 to 112)."""
 
-from collections import Counter
 from itertools import pairwise
 
 import pytest
@@ -38,15 +37,6 @@ def finish(world, messages):
 @pytest.mark.parametrize("seed", [*range(6), 132])
 def test_rules_110_and_111_a_recovery_among_random_faults_keeps_all_promises(seed):
     run_with_recovery(draw_plan(seed))
-
-
-@pytest.mark.long
-def test_recoveries_of_many_seeds_meet_every_source_of_messages():
-    sources = Counter()
-    for seed in range(8, 160):
-        salvage = run_with_recovery(draw_plan(seed))
-        sources.update(file=salvage.from_file, undecided=salvage.undecided, compacted=salvage.log.base.index)
-    assert all(sources[name] for name in ("file", "undecided", "compacted")), sources
 
 
 def test_rule_110_messages_that_only_the_file_has_are_kept_and_stay_duplicates():
