@@ -28,6 +28,7 @@ from votesync_cli.streams import stop_if_output_is_closed
 
 Chunks = Generator[bytes, None, None]
 
+FULL_PIECE = 1024 * 1024  # bytes; a host sends more than this at a time if it has them
 NETWORK_TIMEOUT_S = 30.0
 REPAIR_S = 5.0  # running nodes repair a file that was truncated within this time
 _START_OVER = "To read the log as it is now, run the command again without --after."
@@ -65,7 +66,7 @@ def file(
       votesync file --follow              wait for new messages; Ctrl-C stops
       votesync file --messages            the texts only
       votesync file --session 2 --json    those of client 2, with time and offset
-      votesync file --after 4410          the messages after the one at this offset
+      votesync file --after 4410          the messages after this offset
       votesync file --access team.votesync --follow
     """
     earliest = point_in_time(since, time.time()) if since is not None else 0.0
@@ -177,8 +178,15 @@ def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bo
 
 
 def _read_from_hosts(engine: Engine, project: ComposeProject, cursor: Cursor, wait: float) -> Chunks:
-    """Yield what is new in the copies on other hosts."""
-    while piece := engine.news(project, cursor.position, wait):
+    """Yield what is new in the copies on other hosts.
+
+    A short piece is the end of one copy, and another copy may be further. After one for each node, this returns: a cluster
+    that is being written always has a little more.
+    """
+    ends_left = len(project.nodes)
+    while ends_left and (piece := engine.news(project, cursor.position, wait)):
+        if len(piece) < FULL_PIECE:
+            ends_left -= 1
         if seen := cursor.position - cursor.start:
             cursor.accept(cursor.start, engine.news(project, cursor.start, 0.0)[:seen])  # checks that it is the same log
         yield cursor.accept(cursor.position, piece)
