@@ -55,12 +55,12 @@ def test_every_cited_rule_exists():
 
 
 def test_rule_56_no_handler_of_the_node_hides_a_bug():
-    """A handler that catches everything re-raises it, except in `daemon.main`, and around a program's formats and callbacks."""
+    """A handler that catches everything re-raises it, except in `daemon.main`, and where the client library passes it on."""
+    client = [f"client/{name}.py" for name in ("log_handler", "background", "blocking", "link", "log")]
+    passes_errors_on = [ROOT / "node_runtime" / name for name in ("daemon.py", *client)]
     for path in (ROOT / "node_runtime").rglob("*.py"):
         for handler in (node for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.ExceptHandler)):
             caught = {name.id for name in ast.walk(handler) if isinstance(name, ast.Name)}
             if handler.type is None or caught & {"Exception", "BaseException", "AssertionError"}:
                 raises = any(isinstance(node, ast.Raise) and node.exc is None for node in ast.walk(handler))
-                assert raises or path.name in ("daemon.py", "log_handler.py", "background.py"), (
-                    f"{path.name}, line {handler.lineno}"
-                )
+                assert raises or path in passes_errors_on, f"{path.name}, line {handler.lineno}"

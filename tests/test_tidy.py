@@ -35,8 +35,8 @@ NOT_PURE = words("""
     votesync_cli/project/recovery
 """)  # among the above, these read and write files
 PLAIN = words("""
-    __future__ array bisect collections collections.abc contextlib dataclasses datetime decimal enum errno functools hashlib
-    difflib heapq html itertools json math operator pathlib re struct typing zlib node_runtime.errors
+    __future__ array bisect collections collections.abc contextlib copy dataclasses datetime decimal enum errno functools
+    hashlib difflib heapq html itertools json math operator pathlib re struct typing zlib node_runtime.errors
 """)
 ALSO = {  # further imports, each with its reason
     "node_runtime/protocol/client_lines": {"json.encoder", "json.scanner"},  # the fastest quoting and reading there is
@@ -80,7 +80,7 @@ CORNERS = {  # where these packages may be imported
     "rich": "votesync_cli/views/*",
     "textual": "votesync_cli/views/live/*",
     "docker": "votesync_cli/engines/docker/* votesync_cli/engines/swarm/*",
-    "psutil": "votesync_cli/engines/local/* votesync_cli/live/network",
+    "psutil": "votesync_cli/engines/local/* votesync_cli/live/network benchmarks/watching",
     "starlette": "votesync_cli/live/*",
     "uvicorn": "votesync_cli/live/*",
     "segno": "votesync_cli/live/*",

@@ -19,10 +19,11 @@ def test_what_a_newer_version_wrote_is_not_called_damaged(file, tmp_path):
     project = unpack("1274c96/turns", tmp_path)
     (path,) = project.glob(f".votesync/runs/2*/{file}")
     old, new = NEWER[file]
+    newest = 2 if file == "run.json" else 1
     text = path.read_text(encoding="utf-8")
     assert old in text
     path.write_text(text.replace(old, new), encoding="utf-8")
     for run in "latest", str(path.relative_to(project)).removesuffix(f"/{file}"):
         for verb in ["verify"], ["explain", "1"], ["report"]:
             stderr = votesync(project, *verb, "--run", run, code=4).stderr
-            assert re.search(r"was written by a newer votesync \(format 9; this one reads up to 1\)", stderr), stderr
+            assert re.search(rf"was written by a newer votesync \(format 9; this one reads up to {newest}\)", stderr), stderr

@@ -105,7 +105,7 @@ def test_options_override_stored_settings_which_override_defaults():
     of_own_nodes = {"node", "node_image", "node_dir", "node_protocol", "probe"}
     assert set(spec.settings()) == set(SETTINGS) - UNUSED - of_own_nodes, "what is not used is left out"
     other = spec_from(spec.settings(), {"node": "python my_node.py"}, cluster="c", image="i", uid=1, gid=2)
-    assert set(other.settings()) == set(SETTINGS) - UNUSED
+    assert set(other.settings()) == set(SETTINGS) - UNUSED - {"node_protocol", "probe"}
 
 
 @pytest.mark.parametrize(

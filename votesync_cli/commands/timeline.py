@@ -58,9 +58,7 @@ def timeline(
       votesync timeline -n 5               the last five rounds
       votesync timeline --html run.html    a page to zoom and filter
     """
-    if rounds is not None and last is not None:
-        raise UsageError("--rounds and --last cannot be combined.", "Use one of them.")
-    choice = _parse_rounds(rounds)._replace(clients=clients, newest=last)
+    choice = _parse_choice(rounds, last)._replace(clients=clients)
     overrides = Overrides(history, votes).checked()
     with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
         index = case.index_votes()
@@ -119,13 +117,15 @@ def _limit_to_last(choice: DiagramScope, recording: Recording, count: int) -> Di
     return choice
 
 
-def _parse_rounds(rounds: str | None) -> DiagramScope:
-    """Parse the value of --rounds.
+def _parse_choice(rounds: str | None, last: int | None) -> DiagramScope:
+    """Parse --rounds and --last.
 
     Raises: UsageError.
     """
     if rounds is None:
-        return EVERYTHING
+        return DiagramScope(newest=last)
+    if last is not None:
+        raise UsageError("--rounds and --last cannot be combined.", "Use one of them.")
     match = re.fullmatch(r"(\d{1,15})?(\.\.|-)?(\d{1,15})?", rounds)
     if match is None or (match[1] is None and match[3] is None):
         raise UsageError(f"--rounds cannot be {rounds!r}.", "For example: --rounds 10..20")
