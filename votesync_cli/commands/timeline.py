@@ -67,8 +67,7 @@ def timeline(
             save_page(html, whole_run_page(case, index, rows))
             return 0
         recording = votes_to_draw(case, index, _select_rounds(index, choice), with_messages=clients or has_violations(rows))
-    if last is not None:
-        choice = _limit_to_last(choice, recording, last)
+    choice = _limit_to_last(choice, recording)
     if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
         raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
     picture = diagram_of(case, recording, rows, choice)
@@ -107,11 +106,13 @@ def _list_proposed(recording: Recording) -> list[int]:
     return sorted(trace.round for trace in traces if any(proposal.ballot for proposal in trace.proposals.values()))
 
 
-def _limit_to_last(choice: DiagramScope, recording: Recording, count: int) -> DiagramScope:
+def _limit_to_last(choice: DiagramScope, recording: Recording) -> DiagramScope:
     """Choose the last proposed rounds. While a cluster runs, logs that were read later may have votes on newer ones."""
+    if choice.newest is None:
+        return choice
     proposed = _list_proposed(recording)
-    if len(proposed) >= count:
-        choice = choice._replace(first=proposed[-count])
+    if len(proposed) >= choice.newest:
+        choice = choice._replace(first=proposed[-choice.newest])
     if proposed and proposed[-1] < max(recording.traces):
         choice = choice._replace(last=proposed[-1])
     return choice
