@@ -57,8 +57,16 @@ def explain_timeout(core: CoreState) -> Problem:
 
 
 def _is_changing_leaders(core: CoreState) -> bool:
-    """Whether a leader was lost only just now. Leaders that cannot write the file resign, which is no lack of a majority."""
-    return core.role.leader is None and core.now - core.progress.led_at < 4 * core.timing.election_max
+    """Whether a leader was lost only just now, after a round had stalled under it.
+
+    Leaders that cannot write the file resign, which is no lack of a majority. But a round that stalled only when the leader
+    fell silent says nothing about the file: the report that it was written may have been lost with the leader.
+    """
+    progress = core.progress
+    if core.role.leader is not None or core.now - progress.led_at >= 4 * core.timing.election_max:
+        return False
+    has_stalled_under_leader = progress.led_at - progress.awaited_since > core.timing.election_max + core.election.slack
+    return has_stalled_under_leader or bool(core.file_error)
 
 
 def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
