@@ -82,6 +82,7 @@ class SimNode:
         self.fsync = 0  # what each fsync of its own disk takes
         self.slow_until = 0
         self.busy_until = 0
+        self._flushed: list[tuple[int, list[Sent], int]] = []  # when each may be sent, its messages, and the start
         self.cost = 0  # processor time of each input
         self.doom: Doom | None = None
         self.pause_at: Freeze | None = None  # for the process that is started next
@@ -235,11 +236,19 @@ class SimNode:
         """Hand the queue to the network, or do so when the disk has answered."""
         queue, self._queue = self._queue, []
         wait = self.busy_until - self.world.now
+        if queue:
+            self._flushed.append((self.busy_until, queue, self.starts))
         if wait > 0 and queue:
-            start = self.starts
-            self.world.after(wait, lambda: self._transmit(queue, start))
+            self.world.after(wait, self._transmit_due)
         else:
-            self._transmit(queue, self.starts)
+            self._transmit_due()
+
+    def _transmit_due(self) -> None:
+        """Send in the order of the flushes, as a socket does: the next step may begin just when the disk has answered."""
+        due = [entry for entry in self._flushed if entry[0] <= self.world.now]
+        self._flushed = [entry for entry in self._flushed if entry[0] > self.world.now]
+        for _, queue, start in due:
+            self._transmit(queue, start)
 
     def _transmit(self, queue: list[Sent], start: int) -> None:
         if self.core is None or start != self.starts:
