@@ -185,8 +185,9 @@ class Writer:
         else:
             if self.session.pending:
                 call.postdate(self.session.pending[-1].time)  # threads may reach the inbox in another order than the clock
-            self._running.append(call)
+            # The messages first: after a KeyboardInterrupt in between, a running call without them would block all later ones.
             self.session.add(call.messages)
+            self._running.append(call)
         return True
 
     def _finish_empty(self, call: Call) -> bool:

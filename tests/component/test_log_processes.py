@@ -147,7 +147,7 @@ def test_a_log_goes_on_after_a_keyboard_interrupt_at_any_point(run, cluster):
     program = """
 import itertools, sys
 for position in itertools.count():
-    with votesync.open() as log:
+    with votesync.open(timeout=None) as log:
         log.append(f"before {position}")
         calls = itertools.count()
         def trace(frame, event, _):
