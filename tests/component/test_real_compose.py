@@ -29,11 +29,11 @@ def compose():
 @pytest.mark.parametrize("name", CASES)
 def test_the_recorded_answer_is_that_of_the_real_compose(compose, tmp_path, name):
     recorded = json.loads(ANSWERS.read_text("utf-8"))[name]
-    assert ask_compose(compose, CASES[name], tmp_path) == recorded, "to record anew: python -m tests.compose.real"
+    assert ask_compose(compose, CASES[name], tmp_path) == recorded, "to record them again: python -m tests.compose.real"
 
 
 @pytest.mark.parametrize(
-    "settings", [{}, {"listen": "0.0.0.0", "copies": True}, {"listen": "::1"}, {"node": "python my.py '😀 $x é'"}], ids=str
+    "settings", [{}, {"listen": "0.0.0.0", "copies": True}, {"publish": 7000}, {"node": "python my.py '😀 $x é'"}], ids=str
 )
 def test_a_generated_file_means_the_same_after_compose_has_rewritten_it(compose, tmp_path, settings):
     (tmp_path / "compose.yml").write_text(render(ClusterSpec(cluster="demo", nodes=3, **settings)), "utf-8")

@@ -22,7 +22,7 @@ def read(directory, environment):
 
 
 def test_every_case_has_an_answer():
-    assert list(RECORDED) == list(CASES), "to record anew: python -m tests.compose.real"
+    assert list(RECORDED) == list(CASES), "to record them again: python -m tests.compose.real"
 
 
 @pytest.mark.parametrize("name", CASES)
