@@ -118,6 +118,8 @@ class SessionHistory:
         self.is_exclusive = False  # no other client writes under this name
         self._ended_at: int | None = None  # the highest number that was known at a `done`
         self._begun = first
+        self._last_begin_ts = 0.0  # Unix seconds; they tell a new batch from a second copy of an old `begin`
+        self._last_done_ts = 0.0
         self._clock = NO_CLOCK
         self._section: Section | None = None
         self._section_start = 0  # the messages from this index on were invoked in the current section
@@ -138,7 +140,9 @@ class SessionHistory:
     @property
     def is_open(self) -> bool:
         """Whether its client may have sent more after the last recorded message."""
-        return self._ended_at is None or max(self._begun - 1, self.last, self.highest_acked) > self._ended_at
+        if self._ended_at is None or self._last_begin_ts > self._last_done_ts > 0:
+            return True
+        return max(self._begun - 1, self.last, self.highest_acked) > self._ended_at
 
     def texts(self, start: int, end: int) -> Iterable[bytes]:
         """The texts of messages [start, end)."""
@@ -197,17 +201,19 @@ class SessionHistory:
         self._invoked_again.clear()
         self._clock = section.clock
 
-    def begin(self, first: int, clock: int, zero: int | None) -> None:
+    def begin(self, first: int, clock: int, zero: int | None, ts: float) -> None:
         """A batch starts or continues; `zero`: Unix microseconds at the zero of its clock, None if unknown."""
         self._begun = max(self._begun, first)
+        self._last_begin_ts = max(self._last_begin_ts, ts)
         if zero is not None and not (self.zeros and self.clocks and self.clocks[-1] == clock):
             self.zeros.append((len(self), zero))
         self._clock = clock
 
-    def end(self) -> None:
+    def end(self, ts: float) -> None:
         """The client is done with the messages that are known so far, unless lines are missing after the last one."""
         if self._section is not None and (self._section.clock != NO_CLOCK or self._is_in_section(len(self) - 1)):
             self._ended_at = self.last
+            self._last_done_ts = max(self._last_done_ts, ts)
 
     def invoke(self, event: _Invoke) -> None:
         """A message is sent. Its number may have been used before, for the same message or another one."""
@@ -416,7 +422,7 @@ class Histories:
                 self._session(name, seq + 1).fail(seq)
             case {"event": "done"} if name.encode() in self.sessions:
                 self._check_number(event.get("line"))
-                self._session(name, 1).end()
+                self._session(name, 1).end(_read_ts(event))
 
     def _check_number(self, number: object) -> None:
         """Start a new section if a line's own number shows that lines before it are missing."""
@@ -447,8 +453,14 @@ class Histories:
         mono = event.get("mono")
         zero = int(ts * 1e6) - mono if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int) else None
         session = self._session(name, first)
-        session.begin(first, clock, zero)
+        session.begin(first, clock, zero, _read_ts(event))
         session.is_exclusive |= event.get("exclusive") is True and self._section.is_numbered
+
+
+def _read_ts(event: dict[str, Any]) -> float:
+    """Return the Unix time of an event, or 0 if it has none."""
+    ts = event.get("ts")
+    return ts if isinstance(ts, int | float) else 0.0
 
 
 def event_on(line: bytes) -> dict[str, Any]:
