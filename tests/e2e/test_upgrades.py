@@ -93,9 +93,12 @@ def project(request, tmp_path):
     project.cli("down", "--no-keep")
 
 
-@pytest.mark.parametrize("options", ["", pytest.param("--copies --tls", marks=long)])
-def test_the_previous_release_is_upgraded_and_can_take_over_again(project, options, tmp_path):
-    previous = code_of("549f58a", tmp_path / "previous")
+@pytest.mark.parametrize(
+    ("version", "options"),
+    [("229abfe", ""), pytest.param("549f58a", "", marks=long), pytest.param("549f58a", "--copies --tls", marks=long)],
+)
+def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
+    previous = code_of(version, tmp_path / "previous")
     project.start_with(previous, *options.split())
     project.checkpoint_often()
     project.upgrade()

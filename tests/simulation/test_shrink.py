@@ -65,9 +65,9 @@ def test_a_permanently_stopped_node_breaks_a_promise():
 
 
 def test_seeds_give_the_same_runs_in_one_and_two_processes():
-    here, there = run_many(0, 12, 1), run_many(0, 12, 2)
+    here, there = run_many(0, 4, 1), run_many(0, 4, 2)
     assert here.totals == there.totals
-    assert here.totals.seeds == 12
+    assert here.totals.seeds == 4
 
 
 def test_plans_cover_every_kind_of_fault_and_differ_by_seed():

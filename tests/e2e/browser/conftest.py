@@ -1,12 +1,12 @@
 """The browser of these tests, and pages made of runs that `tests/unit/run_maker.py` makes up."""
 
+import json
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import ConsoleMessage, Page, sync_playwright
-from verify_maker import write_history
 
 from tests.unit.run_maker import RunMaker, story, verdict_rows
 from votesync_cli.app import app
@@ -58,7 +58,9 @@ def make_page(directory: Path, maker: RunMaker, *options: str, verdict_line: int
     run, page = maker.keep(directory / "run"), directory / "timeline.html"
     arguments = ["timeline", "--run", str(run), "--html", str(page), *options]
     if verdict_line is not None:
-        arguments += ["--verdict", str(write_history(directory / "verdict.jsonl", verdict_rows(verdict_line)))]
+        verdict = directory / "verdict.jsonl"
+        verdict.write_text("".join(json.dumps(row) + "\n" for row in verdict_rows(verdict_line)))
+        arguments += ["--verdict", str(verdict)]
     assert app(arguments, standalone_mode=False) == 0
     return page
 

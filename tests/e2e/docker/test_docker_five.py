@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from node_runtime.net import control
 from tests.e2e.docker.docker_cluster import docker
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside
@@ -128,7 +129,7 @@ def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
     data_dir = five.project.service(name).data_dir
-    assert not [path for path in data_dir.rglob("*") if path.is_socket()], "mounts of other systems take no sockets"
+    assert control.ask(str(data_dir), {"op": "status"})["node"] == 3, "the socket in the data directory works on the host"
 
 
 def test_a_hanging_command_times_out(five, engine):
