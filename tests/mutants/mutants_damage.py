@@ -87,8 +87,8 @@ MUTANTS = (
         "a leader ends at damage that a member needs",
         "102",
         "core/replication.py",
-        "if progress.next <= core.log.decided and _is_blocked(core, progress, check=is_due):",
-        "if False:",
+        "core.log.round_if_sound(index) is not None for index in indexes",
+        "core.log.round(index) is not None for index in indexes",
     ),
     mutant(
         "a damaged leader removes the member with the sound copy",

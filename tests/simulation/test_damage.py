@@ -14,6 +14,7 @@ from node_runtime.protocol.round_codec import pack_rounds
 from node_runtime.status import health_of, status_of
 from tests.simulation.clients import message_of
 from tests.simulation.damage import clear_sector, flip_round
+from tests.simulation.graphs import more
 from tests.simulation.long_lived import files, restart
 from tests.simulation.membership import KEY
 from tests.simulation.node_disk import COPY, Doom
@@ -114,20 +115,22 @@ def test_rule_102_a_checkpoint_may_lie_inside_a_patch(keep):
 def test_rule_102_rounds_that_do_not_lead_to_the_known_digest_are_never_stored():
     world = running(5, **NO_CHECKPOINTS)
     node, last = world.followers[0], world.truth.rounds[-3]
-    forged = build_round(last, last.term, Policy.TURNS, [message_of(0, "c0", 99, 1, "forged")])
-    flip_round(node, forged.index)
+    forged = list(world.truth.rounds[: last.index])
+    for seq in (98, 99):
+        forged.append(build_round(forged[-1], last.term, Policy.TURNS, [message_of(0, "c0", seq, 1, "forged")]))
+    flip_round(node, last.index + 1)
     requests = []
 
     def answer_with_forgery(link, message):
         is_request = isinstance(message, Fetch) and message.checkpoint == THE_ROUNDS
         if is_request:
             requests.append(message)
-            rounds = b"".join(pack_rounds([forged]))
-            node.receive(link[1], Piece(message.term, THE_ROUNDS, message.offset, 1, rounds))
+            rounds = forged[message.offset - 1 :]
+            node.receive(link[1], Piece(message.term, THE_ROUNDS, message.offset, len(rounds), b"".join(pack_rounds(rounds))))
         return is_request
 
     world.network.lose = answer_with_forgery
-    world.until(lambda: len(requests) > 3)
+    world.until(lambda: len(requests) > 3 or files(node, ".patch"))
     assert node.state.damage
     assert not files(node, ".patch")
     world.network.lose = None
@@ -274,7 +277,7 @@ def test_rule_105_a_copy_is_repaired_from_the_journal_before_its_rounds_are_dele
 
 
 def test_rule_105_a_copy_is_checked_before_a_fetched_checkpoint_replaces_the_journal():
-    world = running(10)
+    world = running(40)
     world.write(1)
     away = world.followers[0]
     world.leave_behind(away)
@@ -351,6 +354,16 @@ def test_rule_107_restart_points_leave_checkpoints_as_they_are():
     restart(node)
     assert has_whole_log(node)
     world.end()
+
+
+def test_rule_107_a_restart_point_from_before_the_newest_checkpoint_is_deleted():
+    world = running(20, keep="all", window=1, checkpoint_bytes=4096)
+    node = world.followers[0]
+    assert files(node, "/restart")
+    more(world.clients[0], 30)
+    world.until(lambda: files(node, ".checkpoint"))
+    restart(node)
+    assert not files(node, "/restart")
 
 
 @pytest.mark.parametrize("ending", ["/restart", "/restart.index"])
