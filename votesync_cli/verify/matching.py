@@ -16,7 +16,9 @@ from votesync_cli.verify.history import Proof, SentMessage, SessionHistory
 _HAS_PROOF = re.compile(rb"[^\0]")
 _YEAR_2001 = 10**15  # Unix microseconds
 
-UNSEEN, SEEN, TEXT_SEEN = 0, 1, 2  # TEXT_SEEN: with another time, which a try may have had that is not recorded
+UNSEEN = 0
+SEEN = 1
+TEXT_SEEN = 2  # with another time, which an unrecorded try may have had
 
 
 class Kind(Enum):

@@ -12,7 +12,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.findings import Findings, Judged, names
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, nodes_of
+from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, Voters, nodes_of
 from votesync_cli.verify.writers import judge_writers
 
 _MAX_EMPTY_ROUNDS = 16  # rounds without events between two others: a leader begins its term with one
@@ -108,14 +108,14 @@ class VotesJudge:
         A change of members is a round of its own and removes at most one voter. So only the rounds that are not known as
         something else can have lowered the number: those without a decided ballot, except the first one of each term.
         """
-        since, size, term = 0, self._book.first_size, 0
-        for index, voters in self._book.member_lists.items():
-            if since < index <= ballot.round and voters.term == ballot.term:  # a list of another leader may have been cut off
-                since, size, term = index, voters.size, voters.term
+        # A list that another leader proposed may have been cut off the log.
+        lists = self._book.member_lists
+        since = max((index for index in lists if index <= ballot.round and lists[index].term == ballot.term), default=0)
+        known = lists[since] if since else Voters(self._book.first_size)
         rounds, terms = self._decided_rounds_and_terms
         with_messages = bisect_right(rounds, ballot.round) - bisect_right(rounds, since)
-        elections = bisect_right(terms, ballot.term) - bisect_right(terms, term)
-        return size - max(0, ballot.round - since - with_messages - elections)
+        elections = bisect_right(terms, ballot.term) - bisect_right(terms, known.term)
+        return known.size - max(0, ballot.round - since - with_messages - elections)
 
     @cached_property
     def _decided_rounds_and_terms(self) -> tuple[list[int], list[int]]:

@@ -13,6 +13,7 @@ from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.summary import Summary, describe, summarize
 
+MAX_REPEATED = 60  # characters of a description of missing evidence that is repeated in several rows
 STRICT = "--strict requires every rule to be fully checked."
 
 
@@ -186,14 +187,20 @@ class Report:
         """A row for each rule, the first counterexample of each that fails, the sentence."""
         if self.is_empty:
             return (self.sentence,)
-        rules = Table(
-            ("rule", "verdict", "detail"),
-            tuple((verdict.rule, str(verdict.status), verdict.summary) for verdict in self.verdicts),
-        )
+        rules = Table(("rule", "verdict", "detail"), tuple(self._rows()))
         blamed = [verdict for verdict in self.failed if not verdict.damaged]
         broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in blamed)
         strict = [STRICT] if self.exit_code == 3 else []
         return (rules, *self.counterexamples(), "", *broken, *self.notes, *strict, self.sentence)
+
+    def _rows(self) -> Iterator[tuple[str, str, str]]:
+        """Yield the row of each rule. Missing evidence that several rules need is named once."""
+        first_to_need: dict[str, str] = {}
+        for verdict in self.verdicts:
+            first = first_to_need.setdefault(verdict.needs, verdict.rule)
+            is_repeated = first != verdict.rule and len(verdict.needs) > MAX_REPEATED
+            shown = replace(verdict, needs=f"the same as {first}") if is_repeated else verdict
+            yield verdict.rule, str(verdict.status), shown.summary
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[Part]:
         """The violations and the lines that show them, with an empty line before each rule.
