@@ -9,7 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from node_runtime.disk.frames import FRAME_HEAD, FRAME_MAGIC
+from node_runtime.disk.frames import FRAME_HEAD, FRAME_MAGIC, SEGMENT_HEADER, FrameReader, decode_promised, owner_of
+from node_runtime.disk.storage import OsStorage, opened
 from tests.simulation.truth import SEPARATOR, block_of
 from tests.simulation.verdicts.recording import Recording, Run
 
@@ -195,8 +196,22 @@ FILE_CORRUPTIONS = (
 )
 
 
+def _is_promised(segment: Path, start: int) -> bool:
+    """Whether the watermark of a journal covers the frame at this offset of a segment."""
+    storage = OsStorage()
+    watermark = segment.parents[1] / "promised"
+    with opened(storage, str(segment)) as handle:
+        owner = owner_of(storage.pread(handle, SEGMENT_HEADER, 0), str(segment))
+        frame = FrameReader(storage, handle, segment.stat().st_size, owner.seed).frame_at(start)
+    promised = decode_promised(owner.seed, watermark.read_bytes()) if watermark.exists() else None
+    return frame is not None and (promised or 0) > frame.number
+
+
 def corrupt_journal(run: Run, rng: Random) -> Run:
-    """Flip a bit in a frame of a journal that is not compacted: older segments of the others are no longer needed."""
+    """Flip a bit in a frame of a journal that is not compacted: older segments of the others are no longer needed.
+
+    A last frame that its node has not yet promised is spared, because damage to it looks exactly like a torn write.
+    """
     candidates = [path for path in run.journals if not list(path.glob("journal/*.base"))]
     segments = [file for path in candidates for file in sorted(path.glob("journal/*.log")) if FRAME_MAGIC in file.read_bytes()]
     if not segments:
@@ -205,6 +220,8 @@ def corrupt_journal(run: Run, rng: Random) -> Run:
     data = bytearray(segment.read_bytes())
     starts = [match.start() for match in re.finditer(FRAME_MAGIC, data)]
     start = rng.choice(starts)
+    if start == starts[-1] and not _is_promised(segment, start):
+        return run
     data[start + rng.randrange(FRAME_HEAD + int.from_bytes(data[start + 8 : start + 12], "little"))] ^= 1 << rng.randrange(8)
     copy = _copy_directory(segment.parents[1])
     (copy / "journal" / segment.name).write_bytes(data)

@@ -90,12 +90,15 @@ class Trial:
     def _is_provable(self, run: Run) -> bool:
         """Whether the run has left enough evidence. Only the journals of all voters prove that a round was never decided.
 
-        And a copy may be behind, so that only an acknowledgement shows that its end is missing.
+        And a decided round may not be written yet. Only an acknowledgement shows that it is missing from the end of a copy,
+        and for a shared file also a leader's report.
         """
         truth = self._recording.run.file
         if run.file.startswith(truth):
             return self._recording.has_all_journals
-        return self._recording.has_all_histories or not (run.has_copies and truth.startswith(run.file))
+        if self._recording.has_all_histories or not truth.startswith(run.file):
+            return True
+        return not run.has_copies and load_votes(chain.from_iterable(run.votes)).position > len(run.file)
 
     def _check_corrupted_journal(self) -> None:
         run = changes.corrupt_journal(self._recording.run, self._rng) if self._seed % 3 == 0 else self._recording.run

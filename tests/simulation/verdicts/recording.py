@@ -158,7 +158,7 @@ def draw_plan(seed: int) -> Plan:
         messages=min(plan.messages, 8),
         window=min(plan.window, 4),
         crowd=0,
-        kinds=plan.kinds - {"rot", "endless", "usurp"},
+        kinds=plan.kinds - {"rot", "old_damage", "endless", "usurp"},
         fault_until=1500 * MILLI,
         fault_every=min(plan.fault_every, 300 * MILLI),
         think_ms=min(plan.think_ms, 300),
