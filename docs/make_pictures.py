@@ -216,7 +216,7 @@ def watch(page: Page, url: str) -> None:
       const typed = run.rounds.findIndex(({ lines }) => lines.some((line) => line[3] === "Hello, class"));
       const round = run.rounds[typed + 1] ?? run.rounds[typed];
       const votes = filmOf(round).arrows.filter(({ kind }) => kind === "vote");
-      player.goTo(round, Math.min(...votes.map(({ b }) => b)) - 200);
+      player.goTo(round, Math.min(...votes.map(({ a, b }) => (a + b) / 2)));
       document.activeElement.blur();
     }""")
     page.mouse.move(0, 0)

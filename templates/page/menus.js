@@ -61,14 +61,13 @@ function nodeMenu(id, x, y, from) {
   const present = states.at(run.end);
   const process = present.nodes[id]?.process ?? "down";
   const choices = choicesOf(NODE_ORDERS[process] ?? NODE_ORDERS.running, [id]);
-  const send = () => {
+  const send = (cutsOff) => () => {
     menu.close();
-    messages.sendTo(id);
+    messages.sendTo(id, cutsOff);
   };
+  if (process === "running") choices.unshift(["Send it a message", send(false)]);
   // A leader that is cut off steps down within a second, which is too soon for two clicks.
-  const cutOffAndSend = async () => (await acts.order("partition", [id])) && messages.sendTo(id);
-  if (process === "running") choices.unshift(["Send it a message", send]);
-  if (process === "running" && present.leaders[0] === id) choices.push(["Cut it off, and send it a message", cutOffAndSend]);
+  if (process === "running" && present.leaders[0] === id) choices.push(["Cut it off, and send it a message", send(true)]);
   menu.open(`Node ${id}`, choices, x, y, from);
 }
 function linksMenu(links, x, y, from) {

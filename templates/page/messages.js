@@ -6,8 +6,8 @@ const messages = {
   get waiting() {
     return [...this.all.filter(({ state }) => state === "waiting"), ...this.unsent];
   },
-  async send(text, node) {
-    const draft = { text, node };
+  async send(text, node, cutsOff = false) {
+    const draft = { text, node, cutsOff };
     this.unsent.push(draft);
     this.draw();
     const reply = await acts.post("messages", draft);
@@ -43,10 +43,10 @@ const messages = {
     select.value = members.map(String).includes(chosen) ? chosen : "";
   },
   // Send what is typed, or else a line that names the node.
-  sendTo(node) {
+  sendTo(node, cutsOff) {
     const text = $("text").value.trim() ? $("text").value : `Hello, node ${node}`;
     $("text").value = "";
-    return this.send(text, node);
+    return this.send(text, node, cutsOff);
   },
 };
 

@@ -109,6 +109,14 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
 
+def test_a_link_works_again_as_soon_as_both_of_its_ends_are_healed():
+    script = Script(3)
+    script.split(0)
+    for node in (0, 0, 1, 1):
+        script.log(node, "heal", fault="cut")
+    assert script.frame["links"] == {"0-2": "cut"}
+
+
 def test_an_election_timer_runs_from_the_last_heartbeat():
     script = Script()
     script.report(1, 1, None, 3, [[1, 1]], silent_us=500_000, timeout_us=600_000)

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import secrets
 import threading
 import time
-from dataclasses import asdict, dataclass
+from collections.abc import AsyncIterator
+from dataclasses import asdict, dataclass, replace
 
+from node_runtime.client.credentials import understood
+from node_runtime.client.send import Order, send_lines
 from node_runtime.protocol.blocks import TYPED
-from votesync_cli.actions.sending import LineBatch, next_to_nodes
+from votesync_cli.actions.faults import start_fault
+from votesync_cli.actions.sending import LineBatch, Replies, next_to_nodes
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.live.command import run_votesync
 from votesync_cli.live.hub import Hub
 from votesync_cli.live.watch import LOG_DELAY, ClusterWatcher
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
+CONNECT_TIME = 0.7  # seconds that a client gets to connect before its node is cut off
 MAX_WAITING = 12
 MAX_LISTED = 40
 
@@ -27,6 +35,7 @@ class PageMessage:
     id: str
     text: str
     node: int | None
+    cuts_off: bool  # the node is cut off just before it gets the message
     state: str = "waiting"
     round: int | None = None
     reason: str = ""
@@ -42,12 +51,12 @@ class MessageSender:
         self._messages: list[PageMessage] = []
         self._lock = threading.Lock()
 
-    def send(self, session: str, text: str, node: int | None) -> str:
+    def send(self, session: str, text: str, node: int | None, cuts_off: bool) -> str:
         """Begin to send a message, in a new session if `session` is empty. Returns its id at once.
 
         Raises: CommandFailed if too many messages wait.
         """
-        message = PageMessage(secrets.token_hex(6), text, node)
+        message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
         with self._lock:
             if sum(other.state == "waiting" for other in self._messages) >= MAX_WAITING:
                 raise CommandFailed("Too many messages are waiting.", "Try again in a moment.")
@@ -73,12 +82,38 @@ class MessageSender:
             rows = self._watcher.find_rows_of_message(message.round, message.text, since)
             self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
 
-    def _append(self, message: PageMessage, session: str) -> None:
+    def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
         first = None if session else 1
         batch = LineBatch(f"{message.text}\n".encode(), session or TYPED + message.id, first, time.time_ns() // 1000, TIMEOUT)
         node = None if message.node is None else str(message.node)
         with open_project(self._common) as (engine, project):
-            replies = next_to_nodes(engine, project, node, failover=node is None)(batch)
+            return next_to_nodes(engine, project, node, failover=node is None)(batch)
+
+    def _cut_off_and_send(self, message: PageMessage) -> Replies:
+        """Connect to a node, cut it off, and only then send: without a majority, a node lets no new client begin."""
+        done = run_votesync(self._common, ["access", "--here", "--json"])
+        if done.returncode:
+            raise CommandFailed(done.stderr.strip().partition("\n")[0], "")
+        facts = json.loads(done.stdout)
+        access = understood(facts)
+        nodes = [entry for entry in access.nodes if entry[0] == message.node]
+        if not nodes:
+            raise CommandFailed(f"Node {message.node} has no address on this machine.", "")
+        shared_dir = str(self._watcher.project.shared_dir) if "history" in facts else None
+        order = Order(nodes, TYPED + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
+        order = replace(order, cluster=access.cluster, credentials=access.credentials)
+
+        async def yield_text_after_cut() -> AsyncIterator[str]:
+            await asyncio.sleep(CONNECT_TIME)
+            await asyncio.to_thread(start_fault, self._common, ["partition", str(message.node)])
+            yield message.text
+
+        replies: Replies = []
+        asyncio.run(send_lines(order, yield_text_after_cut(), replies.append))
+        return replies
+
+    def _append(self, message: PageMessage, session: str) -> None:
+        replies = self._cut_off_and_send(message) if message.cuts_off else self._send_next_to_node(message, session)
         reply = replies[0] if replies else {}
         if reply.get("ok"):
             message.round = reply.get("round")

@@ -38,11 +38,12 @@ class PageActions:
     """What the page can make happen. Each may raise VotesyncError.
 
     `run_order` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
-    `send_message` takes a session ("" for the presenter), a text and a node, and returns the id of the message.
+    `send_message` takes a session ("" for the presenter), a text, a node and whether to cut that node off first.
+    It returns the id of the message.
     """
 
     run_order: Callable[[str, list[str]], str]
-    send_message: Callable[[str, str, int | None], str]
+    send_message: Callable[[str, str, int | None, bool], str]
     control_lesson: Callable[[str, str], None]
 
 
@@ -147,7 +148,8 @@ class LiveHandlers:
                 raise HTTPException(429, why)
             session = f"guest-{hashlib.sha256(f'{guest}{self._guard.key}'.encode()).hexdigest()[:5]}"
             node = None  # or guests could fill the list of waiting messages from the smaller side of a partition
-        return JSONResponse({"id": self._actions.send_message(session, text, node)})
+        cuts_off = node is not None and body.get("cutsOff") is True
+        return JSONResponse({"id": self._actions.send_message(session, text, node, cuts_off)})
 
     async def _order_in(self, request: Request) -> dict[str, Any]:
         if not self._guard.may_act(request.headers):

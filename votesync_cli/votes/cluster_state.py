@@ -80,11 +80,16 @@ class ClusterState:
 
     @property
     def link_faults(self) -> dict[Link, FaultRule]:
-        """The fault on each link that has one; a cut hides the others."""
+        """The fault on each link that has one; a cut hides the others.
+
+        A node applies a rule only to what it sends, and a cut also to what it receives.
+        """
         links: dict[Link, FaultRule] = {}
-        for _, rule in sorted(self.faults, key=lambda fault: fault[1].kind == "cut"):
-            if rule.kind not in INNER_KINDS:
-                links.update({(a, b): rule for a in rule.sources for b in rule.targets if a != b})
+        for node, rule in sorted(self.faults, key=lambda fault: fault[1].kind == "cut"):
+            if node in rule.sources and rule.kind not in INNER_KINDS:
+                links.update({(node, target): rule for target in rule.targets if target != node})
+            if node in rule.targets and rule.kind == "cut":
+                links.update({(source, node): rule for source in rule.sources if source != node})
         return links
 
     @property

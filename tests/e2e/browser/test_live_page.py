@@ -174,6 +174,19 @@ def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, c
 
 
 @pytest.mark.long
+def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, cluster):
+    heal(page, cluster)
+    page.locator("#ring .node.leading").click()
+    page.locator("#menu").get_by_text("Cut it off, and send it a message").click()
+    expect_caption(page, "but reaches only one of three nodes")
+    expect_caption(page, "and leads term")
+    expect_status(page, cluster)
+    expect(page.locator("#logs .cell:not(.decided)")).to_have_count(1)
+    heal(page, cluster)
+    expect_caption(page, "The leader overwrites the undecided round")
+
+
+@pytest.mark.long
 def test_split_the_vote_kills_the_leader_on_slow_links_and_a_new_one_is_elected(page, cluster):
     """Whether the vote does split is chance, so that is not asserted."""
     click_order(page, "Split the vote")

@@ -172,6 +172,37 @@ def test_everything_fits_the_screen_and_can_be_read(open_page, made, width, heig
     assert page.evaluate(CONTRAST) > 7
 
 
+COLLISIONS = """() => {
+  const parts = [...document.querySelectorAll('#ring :is(.role, .crown, .body), #logs, #say, header button')];
+  const boxes = parts.map((part) => ({ owner: part.closest('.node') ?? part, box: part.getBoundingClientRect() }));
+  const overlap = (a, b) => a.left < b.right - 2 && b.left < a.right - 2 && a.top < b.bottom - 2 && b.top < a.bottom - 2;
+  const collides = ({ owner, box }) => boxes.some((other) => other.owner !== owner && overlap(box, other.box));
+  return boxes.filter((part) => part.box.width && (collides(part) || part.box.left < 0 || part.box.right > innerWidth))
+    .map(({ owner }) => owner.id || owner.textContent);
+}"""
+
+
+@pytest.mark.parametrize("nodes", mostly_long([9, 3, 4, 5, 6, 7, 8], keep=1))
+def test_no_label_collides_on_a_projector_or_a_phone(open_page, tmp_path, nodes):
+    maker = RunMaker(nodes)
+    maker.round(0)
+    page = open_page(make_page(tmp_path, maker).as_uri())
+    for width, height in ((1280, 720), (1024, 768), (390, 844), (360, 640), (844, 390)):
+        page.set_viewport_size({"width": width, "height": height})
+        page.wait_for_function("() => votesync.ring.svg.viewBox.baseVal.width === votesync.ring.svg.clientWidth")
+        go_to(page, 2, 0.5)
+        assert page.evaluate(COLLISIONS) == [], f"{width} by {height}"
+
+
+def test_a_click_on_a_message_in_flight_shows_what_it_carries(open_page, made):
+    page = open_page(made.as_uri())
+    go_to(page, 2)
+    page.evaluate("() => { const { player, filmOf } = votesync; player.show(player.scene, filmOf(player.scene).steps[1]); }")
+    page.locator("#ring .flight .ballot:visible").last.click()
+    expect(page.locator("#tip")).to_contain_text("Ballot (AppendEntries)")
+    expect(page.locator("#tip")).to_contain_text("Term 1, round 2, three messages")
+
+
 # Of the sentence with the page, as WCAG defines it.
 CONTRAST = """
   () => {
