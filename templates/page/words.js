@@ -20,7 +20,10 @@ const joinSentences = (...sentences) => sentences.filter(Boolean).join(" ");
 function describeRound(round, look) {
   const messages = round.count === null ? "messages" : some(round.count, "message");
   const isSingle = round.count === 1;
-  if (round.leader === null && !round.arrows.length)
+  const hasNoVotes = round.leader === null && round.arrows.every(({ kind }) => kind === "send" || kind === "ack");
+  if (hasNoVotes && look.writer !== null) return `Node ${look.writer} is in its critical section.`;
+  if (hasNoVotes && !look.isWritten && round.holds.length) return "A client waits for its message to be written.";
+  if (hasNoVotes)
     return `${first(messages)} ${isSingle ? "is" : "are"} in the file. How these nodes agree is their secret: they log no votes.`;
   if (!look.isProposed)
     return `${first(messages)} ${isSingle ? "has" : "have"} come in. Node ${round.leader} collects ${isSingle ? "it" : "them"} for round ${round.number}.`;

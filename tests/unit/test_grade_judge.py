@@ -50,6 +50,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
         "answered: 0.10 s  node 0 says that message 1 is in the file",
         "file: nothing of message 1 of client c0",
         "expected: the message is in the file when it is acknowledged, and stays there",
+        "verify: The file violates no-loss (1 block in 1 round).",
     ]
 
 
@@ -175,3 +176,10 @@ def test_committed_may_come_before_the_write_but_the_message_has_to_follow(tmp_p
     ]
     lost = trial(tmp_path, block(SECOND_ONE, node=1), FIRST, SECOND_ONE)
     assert grades(replace(lost, sights=early, protocol="text"))[named.LOSS] is Grade.BROKEN
+
+
+def test_an_entry_that_a_full_disk_may_have_cut_off_proves_no_overlap(tmp_path):
+    sections = (Section(10, 30, 0), Section(20, 20, 1, has_left=False), Section(40, 50, 1))
+    run = replace(trial(tmp_path, GOOD, FIRST, SECOND_ONE), sections=sections)
+    assert grades(run)[named.WRITER] is Grade.BROKEN
+    assert grades(replace(run, faults=(TrialFault("fill-disk", "full", 0),)))[named.WRITER] is Grade.KEPT

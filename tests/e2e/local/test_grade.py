@@ -23,6 +23,10 @@ def faulty(mistakes=""):
     return shlex.join(["python", f"{NODES}/faulty_node.py", *mistakes.split()])
 
 
+def printed_commands(page):
+    return [shlex.split(line)[1:] for line in page.splitlines() if line.startswith("  votesync ")]
+
+
 def graded(directory, node, scenario, *words, code):
     """Return the grade of each promise in one run, the counterexamples and breaches of the contract, and the last row."""
     command = ["--json", "grade", *filter(None, [node]), "--scenario", scenario, "--seed", "1", *words]
@@ -34,44 +38,52 @@ def graded(directory, node, scenario, *words, code):
     return grades, {name: json.dumps(story).replace('\\"', '"') for name, story in stories.items()}, total
 
 
-def long(*values):
-    return pytest.param(*values, marks=pytest.mark.long)
-
-
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("node", "scenario", "promise", "cause"),
     [
-        (faulty("raises"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
-        long(faulty("python-dict"), "one-client", "answered", "encode it with json.dumps"),
-        long(faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
-        long(faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
-        long(faulty("never-flushes"), "one-client", "answered", "flush the answer"),
-        long(faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
-        long(faulty("returns"), "one-client", "answered", "has to keep running"),
-        long(faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
-        long(faulty("fixed-directory"), "one-client", "answered", "the directory in SHARED_DIR"),
-        long(faulty("writes-nothing"), "one-client", "no-loss", "nothing was written to output.txt"),
-        long(faulty("wrong-body"), "one-client", "order", "Mensagem: client c0 time: 368186 - message: 1"),
-        long(faulty("short-separator"), "one-client", "contract", "56 number signs, not 50"),
-        long(faulty("last-seq-zero"), "one-client", "contract", "last_seq 0, but the file has message 1"),
-        long(faulty("last-seq-in-memory"), "restart", "contract", "last_seq 0, but the file has message"),
-        long(faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
-        long(faulty("exits-later"), "one-client", "answered", "giving up"),
-        long(faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
-        long(faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
-        long(faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
-        long(faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
-        long(faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
-        long(faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
-        long(faulty(), "dead-node", "minority", "waiting for the one that has failed"),
-        long(NAIVE, "equal-times", "answered", "waiting for each other"),
-        long(f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
+        (faulty("python-dict"), "one-client", "answered", "encode it with json.dumps"),
+        (faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
+        (faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
+        (faulty("never-flushes"), "one-client", "answered", "flush the answer"),
+        (faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
+        (faulty("returns"), "one-client", "answered", "has to keep running"),
+        (faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
+        (faulty("fixed-directory"), "one-client", "answered", "the directory in SHARED_DIR"),
+        (faulty("writes-nothing"), "one-client", "no-loss", "nothing was written to output.txt"),
+        (faulty("wrong-body"), "one-client", "order", "Mensagem: client c0 time: 368186 - message: 1"),
+        (faulty("short-separator"), "one-client", "contract", "56 number signs, not 50"),
+        (faulty("last-seq-zero"), "one-client", "contract", "last_seq 0, but the file has message 1"),
+        (faulty("last-seq-in-memory"), "restart", "contract", "last_seq 0, but the file has message"),
+        (faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
+        (faulty("exits-later"), "one-client", "answered", "giving up"),
+        (faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
+        (faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
+        (faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
+        (faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
+        (faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
+        (faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+        (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
+        (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
+        (NAIVE, "equal-times", "answered", "waiting for each other"),
+        (f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
     ],
     ids=lambda value: value.rpartition("/")[2][:40],
 )
 def test_a_classic_mistake_is_named_with_its_cause(tmp_path, node, scenario, promise, cause):
     _, stories, _ = graded(tmp_path, node, scenario, "--timeout", "3", code=1)
     assert cause in stories.get(promise, ""), stories
+
+
+def test_an_exception_in_a_handler_is_shown_and_its_run_is_kept(tmp_path):
+    shown = votesync(tmp_path, "grade", faulty("raises"), code=1).stdout
+    assert '      sent | {"op":"append","session":"c0","seq":1,' in shown
+    assert '    node 0 |     print(request["mesage"])\n' in shown
+    log = tmp_path / shown.partition("printed is in ")[2].partition(".\n")[0] / "cluster_sync_1.log"
+    assert "KeyError: 'mesage'" in log.read_text("utf-8")
+    timeline, explain, _ = printed_commands(shown)
+    for command in timeline, explain:
+        assert "KeyError: 'mesage'" in votesync(tmp_path, *command).stdout
 
 
 def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path):
@@ -90,7 +102,7 @@ def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path
     assert "  1 of 1  all-at-once, seed 1: breaks one-writer\n" in done.stderr
     assert "its nodes never exchanged a message" in done.stdout.splitlines()[-1]
     assert '<testcase classname="one-writer" name="all-at-once"' in (tmp_path / "grade.xml").read_text("utf-8")
-    _, timeline, explain, live = (shlex.split(line)[1:] for line in done.stdout.splitlines() if line.startswith("  votesync "))
+    _, timeline, explain, live = printed_commands(done.stdout)
     for command in timeline, explain:
         assert "entered the critical section while node" in votesync(tmp_path, *command).stdout
     assert [live] == [["live", "--run", run.name] for run in (tmp_path / ".votesync" / "runs").glob("2*")]
@@ -102,7 +114,8 @@ def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path
     [
         (None, "dead-writer", "", "minority recovery no-loss one-writer"),
         (faulty("needs-five-nodes"), "all-at-once", "--nodes 5", "answered one-writer"),
-        (faulty("sleeps-before-listening"), "one-client", "", "answered"),
+        (faulty("sleeps-before-listening"), "one-client", "--timeout 2", "answered"),
+        (faulty("slow"), "clocks", "--timeout 2", "clocks one-writer"),
         (faulty("sleeps-after-listening"), "one-client", "", "answered"),
         (faulty("no-reuseaddr"), "all-at-once", "--repeat 3", "answered one-writer"),
         (TEXT, "all-at-once", "", "answered no-loss order one-writer"),

@@ -126,7 +126,7 @@ class Card:
         """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the sum."""
         contract = [part for breach in self.contract_breaches for part in _story_parts(CONTRACT_TITLE, breach)]
         if self.is_unplayable:
-            return (*contract, "", self.sentence)
+            return (*contract, *_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
         cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
         broken = [part for row in self.rows if row.broken for part in self._counterexample(row)]
         return (Table(("promise", "grade", "where"), cells), *contract, *broken, "", *self.all_notes, self.sentence)
@@ -242,6 +242,14 @@ def _story_parts(title: str, story: FailureStory) -> Iterator[Part]:
     yield Quote(story.lines)
     if story.hint:
         yield f"Hint: {story.hint}"
+
+
+def _recorded_check(played: Played, story: FailureStory) -> Iterator[Part]:
+    if played.run is not None:
+        yield f"All that the nodes printed is in {played.run / 'votes'}."
+    if commands := _commands_to_look(played, story):
+        yield "To look at the recorded run:"
+        yield from (File(f"  {command}") for command in commands)
 
 
 def _commands_to_look(played: Played, story: FailureStory) -> list[str]:

@@ -7,7 +7,9 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from pathlib import Path
 
+from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
@@ -17,6 +19,7 @@ from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import NodeConnection, split_line
 from votesync_cli.lab.grade.contract_rules import Breach, Exchange
 from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.recorded import RunStore
 from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
@@ -31,11 +34,16 @@ FIRST_TIME = 368186  # of the first message
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """The result: `setup` with the node's protocol and timing, and the ways in which it misses the contract."""
+    """The result: `setup` with the node's protocol and timing, and the ways in which it misses the contract.
+
+    If no scenario can be played, `run` is where the check is recorded, and `messages` how many it had sent.
+    """
 
     setup: Setup
     breaches: tuple[Breach, ...] = ()
     notes: tuple[str, ...] = ()
+    run: Path | None = None
+    messages: int = 0
 
     @property
     def can_play(self) -> bool:
@@ -51,22 +59,23 @@ class _Unplayable(Exception):
         self.breach = breach
 
 
-def check_contract(setup: Setup) -> Checked:
+def check_contract(setup: Setup, runs: RunStore) -> Checked:
     """Start a cluster, send one message to each node, and look at the answers and the file. Raises: VotesyncError."""
     with _probe(setup) as probe:
         try:
             probe.connect()
             greetings = probe.send_greetings()
             probe.wait_briefly(greetings[0])
-            if not (greetings[0].reply or greetings[0].fragment).startswith(b"{") and (checked := _check_text(setup)):
+            speaks_json = (greetings[0].reply or greetings[0].fragment).startswith(b"{")
+            if not speaks_json and (checked := _check_text(setup, runs)):
                 return checked
             probe.require_answers(greetings)
             return probe.check_writing()
         except _Unplayable as unplayable:
-            return Checked(setup, (unplayable.breach,))
+            return probe.record(unplayable.breach, runs)
 
 
-def _check_text(setup: Setup) -> Checked | None:
+def _check_text(setup: Setup, runs: RunStore) -> Checked | None:
     """Check the contract in the text protocol, on a cluster that has seen no JSON. None if the nodes do not speak it."""
     with _probe(replace(setup, protocol="text")) as probe:
         try:
@@ -80,7 +89,7 @@ def _check_text(setup: Setup) -> Checked | None:
         try:
             return probe.check_writing()
         except _Unplayable as unplayable:
-            return Checked(probe.setup, (unplayable.breach,))
+            return probe.record(unplayable.breach, runs)
 
 
 @contextlib.contextmanager
@@ -110,8 +119,32 @@ class _Probe:
         self._wrong_last_seqs: list[WrongLastSeq] = []
 
     def close(self) -> None:
+        """Close the connections."""
         for connection in self._connections.values():
             connection.close()
+
+    def record(self, breach: Breach, runs: RunStore) -> Checked:
+        """End the check at this breach, and record its run with all that the nodes printed."""
+        for append in self._appends:
+            self._write_history(append)
+        self._stage.output.touch()
+        if breach.node is not None and self._appends:
+            message = self._messages[breach.node]
+            story = replace(breach.story, moment=message.began, subject=f"{message.session}:{message.seq}")
+            breach = replace(breach, story=story)
+        run = runs.record(self._stage.cluster, None, {breach.promise: breach.story})
+        return Checked(self.setup, (breach,), run=run, messages=len(self._appends))
+
+    def _write_history(self, append: Exchange) -> None:
+        message = self._messages[append.node]
+        history = History(self._stage.cluster.history / f"client_{append.node}.jsonl", message.session)
+        history.begin(1, 1, exclusive=True)
+        history.invoke(message.seq, message.time, message.text, append.node, message.began)
+        if self._is_as_expected(append):
+            history.ok(message.seq, None, None, message.began + round(append.seconds * 1e6))
+        else:
+            history.unknown(message.seq, now_mono())
+        history.close()
 
     def connect(self) -> None:
         """Wait until every node accepts a client."""
@@ -143,6 +176,7 @@ class _Probe:
         """Send a message to one node after the other. Some algorithms answer only when every node has one."""
         if not self._appends:
             for node, message in self._messages.items():
+                message.sent.append((now_mono(), node))
                 self._appends.append(self._send(self._request_for(node, message)))
                 self._read(self._appends[-1], STEP)
         return self._appends

@@ -36,10 +36,14 @@ _ERROR_HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Breach:
-    """A way in which a node misses the contract. If it breaks a `promise` in the simplest case, no scenario can be played."""
+    """A way in which a node misses the contract. If it breaks a `promise` in the simplest case, no scenario can be played.
+
+    `node` is the one whose answer or message was wrong.
+    """
 
     story: FailureStory
     promise: str = ""
+    node: int | None = None
 
 
 @dataclass(slots=True)
@@ -93,7 +97,7 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
         hint = _hint_for_error(failure)
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encoded(exchange.expected)
     lines = [("sent", _shown(exchange.request)), ("answered", answered), ("expected", _shown(expected))]
-    return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED)
+    return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
 
 
 def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
@@ -172,7 +176,7 @@ def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: 
         what += f"; {failure}"
         hint = _hint_for_error(failure)
     lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
-    return Breach(FailureStory(what, lines, hint), ORDER if file else LOSS)
+    return Breach(FailureStory(what, lines, hint), ORDER if file else LOSS, node)
 
 
 def _hint_for_file(message: TrialMessage, file: bytes) -> str:

@@ -13,9 +13,9 @@ from enum import StrEnum
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.story import FailureStory, concerned, expected_answer, session_of, tell_overlap, tell_story
 from votesync_cli.lab.grade.trial import Awaited, Trial, TrialMessage
-from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.verify.verdict import Report, Status, Verdict
 from votesync_cli.votes.node_output import describe_failure, quote_output
-from votesync_cli.votes.sections import find_overlaps
+from votesync_cli.votes.sections import Section, find_overlaps
 
 
 class Grade(StrEnum):
@@ -66,8 +66,8 @@ def _can_express(trial: Trial, promise: str) -> bool:
 def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
     """What breaks the promise, the clearest first."""
     if promise == named.ANSWERED and trial.problem:
-        yield FailureStory(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)))
-    if promise == named.WRITER and (overlaps := find_overlaps(trial.sections)):
+        yield FailureStory(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)), trial.hint)
+    if promise == named.WRITER and (overlaps := find_overlaps(_reliable_sections(trial))):
         yield tell_overlap(trial, overlaps[0], len(overlaps))
     for awaited in trial.awaited:
         if awaited.proves == promise:
@@ -77,11 +77,23 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
             what = verdict.counterexample.what
-            yield tell_story(trial, what, concerned(trial, places), places, expected=named.EXPECTED[promise])
+            story = tell_story(trial, what, concerned(trial, places), places, expected=named.EXPECTED[promise])
+            yield _with_verdict(story, trial.report)
     for sight in trial.sights:
         if sight.promise == promise and not (trial.protocol == "text" and promise == named.LOSS):
             messages = [message for message in trial.messages if (message.session, message.seq) == sight.message]
             yield tell_story(trial, sight.what, messages, expected=named.EXPECTED[promise])
+
+
+def _with_verdict(story: FailureStory, report: Report | None) -> FailureStory:
+    """Add the last line of `verify` to a violation that it has found."""
+    return story if report is None else replace(story, lines=(*story.lines, ("verify", report.summary.text)))
+
+
+def _reliable_sections(trial: Trial) -> list[Section]:
+    """A full disk can cut off the time in a node's last ENTER line, which then seems to be earlier than it was."""
+    was_full = any(fault.verb == "fill-disk" for fault in trial.faults)
+    return [section for section in trial.sections if section.has_left or not was_full]
 
 
 def _unanswered(trial: Trial, awaited: Awaited) -> Iterator[FailureStory]:

@@ -65,7 +65,7 @@ class TrialPlayer:
         try:
             breach = await_clients(self._stage, self._setup, lambda node: self._clients[node].connect(self._stop), self._stop)
             if breach is not None:
-                return Trial(problem=breach.story.what, outputs=self._stage.outputs())
+                return Trial(problem=breach.story.what, hint=breach.story.hint, outputs=self._stage.outputs())
             for index, phase in enumerate(self._scenario.phases_for(self._seed, self._setup)):
                 has_start = index == 0 or any(words.startswith("start") for words in phase.faults)
                 self._play(phase, self._setup.timeout_after_start if has_start else self._setup.timeout)
@@ -206,7 +206,7 @@ def _play_once(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore |
             notes=_notes(trial, stage),
         )
         if runs is not None and played.broken and not stop.is_set():
-            return replace(played, run=runs.record(stage.cluster, trial, played))
+            return replace(played, run=runs.record(stage.cluster, trial.report, played.broken))
         return played
     finally:
         stage.cluster.close(keep=False)

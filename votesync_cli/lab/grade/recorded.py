@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from votesync_cli.lab.grade.card import Card, Played
 from votesync_cli.lab.grade.promises import RULES
-from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.lab.grade.story import FailureStory
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.project import project_files
 from votesync_cli.runs import store
+from votesync_cli.verify.verdict import Report
 
 
 class RunStore:
@@ -23,13 +24,13 @@ class RunStore:
     def __init__(self, scratch: Path) -> None:
         self._scratch = scratch
 
-    def record(self, cluster: TemporaryCluster, trial: Trial, played: Played) -> Path | None:
-        """Remove the cluster, and return the directory of its recorded run, which has the verdict of `grade`."""
+    def record(self, cluster: TemporaryCluster, report: Report | None, broken: Mapping[str, FailureStory]) -> Path | None:
+        """Remove the cluster, and return the directory of its recorded run, whose verdict includes the `broken` promises."""
         with store.or_note("the run is not recorded"):
             cluster.close(keep=True)
             run = store.latest(cluster.directory / ".votesync" / store.RUNS)
             if run is not None:
-                store.note_verdict(run, "verify", _verdict_rows(trial, played), store.now())
+                store.note_verdict(run, "verify", _verdict_rows(report, broken), store.now())
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch)))
         return None
 
@@ -39,7 +40,7 @@ class RunStore:
         with store.or_note("the failing runs are not kept"):
             for source in _paths(row.smallest for row in card.rows if row.broken):
                 project_files.open_state_dir(runs.parent)
-                kept[source] = _move_run(source, runs)
+                kept[source] = project_files.from_here(_move_run(source, runs))
                 store.point_latest(runs)
         return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
 
@@ -59,12 +60,12 @@ def _move_run(source: Path, runs: Path) -> Path:
     return target
 
 
-def _verdict_rows(trial: Trial, played: Played) -> list[dict[str, Any]]:
+def _verdict_rows(report: Report | None, broken: Mapping[str, FailureStory]) -> list[dict[str, Any]]:
     """Return the rows of `verify --json`, with a failed rule for each broken promise that `verify` cannot see."""
-    rows = list(trial.report.to_json()) if trial.report is not None else [{}]
+    rows = list(report.to_json()) if report is not None else [{}]
     summary = rows.pop()
     failed = [row["rule"] for row in rows if row["status"] == "FAIL"]
-    for promise, story in played.broken.items():
+    for promise, story in broken.items():
         if set(RULES.get(promise, ())).isdisjoint(failed):
             example = {"what": story.what, "places": [], "votes": [{"mono": story.moment}] if story.moment else []}
             rows = [row for row in rows if row["rule"] != promise]

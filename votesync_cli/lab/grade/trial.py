@@ -114,7 +114,7 @@ class Sight:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One run of a scenario. `problem` says why it could not begin, such as a node that exited at once."""
+    """One run of a scenario. `problem` says why it could not begin, and `hint` what helps."""
 
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
@@ -124,6 +124,7 @@ class Trial:
     report: Report | None = None
     blocks: tuple[Place, ...] = ()  # all that the file holds in the end
     problem: str = ""
+    hint: str = ""
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
     sections: tuple[Section, ...] = ()
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()

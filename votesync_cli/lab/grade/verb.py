@@ -93,17 +93,20 @@ def grade(
     check_range("--repeat", repeat, 1, MAX_REPEAT)
     command = node[0] if node and len(node) == 1 else shlex.join(node or ())
     setup = Setup(command or None, common.engine, nodes, timeout, repeat)
-    card = _grade(setup, names, seed, runs_in(compose_sources(common)))
+    runs_directory = runs_in(compose_sources(common))
+    with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
+        runs = RunStore(Path(scratch))
+        card = runs.keep(_grade(setup, names, seed, runs), runs_directory)
     if junit is not None:
         write_file(junit, card.junit())
     return card
 
 
-def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs_directory: Path) -> Card:
+def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs: RunStore) -> Card:
     checked = Checked(setup)
     if setup.command is not None:
         say("Checking the contract …")
-        checked = check_contract(setup)
+        checked = check_contract(setup, runs)
     breaches = tuple(breach.story for breach in checked.breaches)
     if not checked.can_play:
         return Card(checked.setup, (_as_run(checked),), breaches)
@@ -112,16 +115,14 @@ def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs_directory:
     plan = plan_runs(checked.setup, names, seed)
     if not plan:
         raise Inconclusive(f"The text protocol cannot express the scenario {names[0]}.", "Choose another one with --scenario.")
-    with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
-        runs = RunStore(Path(scratch))
-        card = Card(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
-        return runs.keep(card, runs_directory)
+    return Card(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
 
 
 def _as_run(checked: Checked) -> Played:
     """Return a failed contract check as a run, so that programs find the promise that it broke."""
     broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.story) for breach in checked.breaches}
-    return Played(CONTRACT, 1, tuple(broken.get(promise, PromiseGrade(promise, Grade.UNTRIED)) for promise in PROMISES))
+    findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.UNTRIED)) for promise in PROMISES)
+    return Played(CONTRACT, 1, findings, messages=checked.messages, run=checked.run)
 
 
 def plan_runs(setup: Setup, names: Sequence[str], seed: int | None) -> list[PlannedRun]:

@@ -84,7 +84,7 @@ def write(session, seq, stamp, text):
         if mistake("no-lock"):
             time.sleep(0.02)  # the assignment asks for some work in the critical section
         if mistake("slow"):
-            time.sleep(0.7)
+            time.sleep(0.25)
         if is_new:
             overwrites = mistake("overwrites") and seq == 3
             with OUTPUT.open("w" if overwrites else "a", encoding="utf-8") as file:
@@ -136,7 +136,7 @@ def listen(port):
 
 forgotten = {f"c{node}": last_seq(f"c{node}") for node in range(len(PEERS))} if mistake("last-seq-in-memory") else {}
 if mistake("sleeps-before-listening"):
-    time.sleep(12)
+    time.sleep(3)
 threading.Thread(target=coordinate, args=(listen(int(os.environ["CLUSTER_PORT"])),), daemon=True).start()
 clients = listen(0 if mistake("other-port") else int(os.environ["PORT"]))
 if mistake("sleeps-after-listening"):
