@@ -140,8 +140,12 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: Display) -> 
         say(f"{why} These were the last rounds:")
     try:
         return follow_logs(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+    except KeyboardInterrupt:
+        if sys.stdout.isatty():
+            sys.stdout.write("\r")  # so that the table's border overwrites the "^C" that the terminal has echoed
+        raise
     finally:
-        show.output.finish()  # also after Ctrl-C
+        show.output.finish()
 
 
 def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:

@@ -83,8 +83,7 @@ class TailTable:
 
     def finish(self) -> None:
         """Close the table, so that other output can follow."""
-        line_start = "\r" if self._console.is_terminal else ""  # overwrites the "^C" that the terminal has echoed
-        print_lines(self._console, [line_start + line for line in self._close_table()])
+        print_lines(self._console, self._close_table())
 
     @property
     def _width(self) -> int:
