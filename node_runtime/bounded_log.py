@@ -62,7 +62,7 @@ class BoundedLog:
                 if gap.end >= end:
                     break
             gap.drop(stream)
-            self.thinned = end
+            self.thinned = end if gap.is_worth_a_hole else gap.start  # else its lines go with the next ones
 
 
 def log_bytes(env: Mapping[str, str]) -> int:
@@ -121,9 +121,14 @@ class _Gap:
         if match := _ROUND.search(line):
             self._round = max(self._round, int(match[1]))
 
+    @property
+    def is_worth_a_hole(self) -> bool:
+        """Whether it has enough bytes to be dropped."""
+        return self.end - self.start >= _LEAST
+
     def drop(self, stream: BinaryIO) -> None:
         """Make a hole of them, and say at its end what was there."""
-        if self.end - self.start < _LEAST:
+        if not self.is_worth_a_hole:
             return
         note = b"\n"  # whoever has read half a line of it ends that line here
         last = votelog.decode(self._event)

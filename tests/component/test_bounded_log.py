@@ -79,3 +79,15 @@ def test_a_short_log_stays_as_it_is(log):
     BoundedLog(log.with_name("none"), MOST).thin()
     assert log.read_bytes() == before
     assert os.listdir(log.parent) == ["log"]
+
+
+def test_a_slowly_growing_log_stays_within_the_smallest_limit(tmp_path):
+    """Lines that are too few for a hole have to be dropped with the next ones."""
+    limit = 128 * 1024
+    path = tmp_path / "log"
+    bounded = BoundedLog(path, limit)
+    for first in range(1, ROUNDS, 20):
+        _append(path, first, first + 19)
+        bounded.thin()
+    assert path.stat().st_size > 4 * limit
+    assert path.stat().st_blocks * 512 < 2 * limit
