@@ -22,6 +22,7 @@ SLOW_HINT = "If it only needs more time, use --timeout."
 _HEADER = re.compile(rb"Container \d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
 # A part of what a node printed -> what probably causes it.
+_KEEP_RUNNING = "A node has to keep running: wait for its threads, and accept clients in a loop."
 _ERROR_HINTS = {
     "Address already in use": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
     "EADDRINUSE": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
@@ -94,7 +95,7 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
         hint = f"Answer each request when it has arrived, and flush the answer. {SLOW_HINT}"
     if exchange.reply is None and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
-        hint = _hint_for_error(failure)
+        hint = _KEEP_RUNNING if outputs[exchange.node].exit_code == 0 else _hint_for_error(failure)
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encoded(exchange.expected)
     lines = [("sent", _shown(exchange.request)), ("answered", answered), ("expected", _shown(expected))]
     return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
@@ -135,7 +136,7 @@ def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, ot
         what = describe_failure(outputs, exited)
         hint = _hint_for_error(" ".join([what, *(text for _, text in lines)]))
         if outputs[exited[0]].exit_code == 0:
-            hint = "A node has to keep running: wait for its threads, and accept clients in a loop."
+            hint = _KEEP_RUNNING
     elif other_ports:
         what = f"node {node} listens on port {other_ports[0]}, but not on the one in PORT"
         hint = _ERROR_HINTS["EADDRINUSE"]

@@ -11,6 +11,7 @@ import socket
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 
@@ -96,6 +97,9 @@ def write(session, seq, stamp, text):
 # --- the clients ---
 
 
+LATER = ThreadPoolExecutor(1)  # one thread, so that the messages keep their order
+
+
 def answer(request):
     session = request.get("session")
     if request["op"] == "hello":
@@ -111,7 +115,8 @@ def answer(request):
         os._exit(3)
     arguments = (session, request["seq"], request["time"], request["message"])
     if mistake("answers-first"):
-        threading.Timer(0.3, write, arguments).start()
+        LATER.submit(time.sleep, 0.3)
+        LATER.submit(write, *arguments)
     elif not mistake("writes-nothing"):
         write(*arguments)
     return {"ok": True} if mistake("bare-ok") else {"ok": True, "session": session, "seq": request["seq"]}
