@@ -87,7 +87,8 @@ def test_a_slowly_growing_log_stays_within_the_smallest_limit(tmp_path):
     path = tmp_path / "log"
     bounded = BoundedLog(path, limit)
     for first in range(1, ROUNDS, 20):
-        _append(path, first, first + 19)
+        with path.open("ab") as stream:
+            stream.write(votelog.encode(*(event for event in _events(first, first + 19) if event["event"] != "members")))
         bounded.thin()
     assert path.stat().st_size > 4 * limit
     assert path.stat().st_blocks * 512 < 2 * limit
