@@ -20,6 +20,12 @@ def test_the_laws_hold(first):
     assert min(outcome.counts[name] for name in ("law 1", "law 2", "law 3", "fully checked with complete evidence")) >= 5
 
 
+def test_a_changed_last_round_fails_although_one_voter_has_no_journal():
+    """No journal marks that round as decided, but three of five have it."""
+    outcome = check_seeds([2521])
+    assert (outcome.broken, outcome.counts["FAIL of agreement"] > 0) == ([], True)
+
+
 class Mutant(NamedTuple):
     """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
 

@@ -181,7 +181,10 @@ class JournalJudge:
         voters = self._voters(longest, len(longest))
         whole = {journal.node for journal in self._journals if journal.is_whole}
         is_known = longest.voters(len(longest)) or longest.first_members
-        if not is_known or not voters <= whole:
+        if not is_known:
+            return
+        if not voters <= whole:
+            self._check_against_majority(index, voters)
             return
         matching = {journal.node for journal in self._journals if _has_bytes_after(journal, offset)}
         forgetful = {journal.node for journal in self._journals if not journal.has_all_votes}
@@ -197,6 +200,17 @@ class JournalJudge:
             self._findings.add(f"line {place.line} was never decided: only {holders} have round {index}", place)
         else:
             self._differs(longest, longest.first + later)
+
+    def _check_against_majority(self, index: int, voters: frozenset[int]) -> None:
+        """Report a round that a majority of whole journals have in another version than the file, whatever the others have."""
+        versions: dict[bytes, dict[int, NodeJournal]] = {}
+        for journal in self._journals:
+            is_reliable = journal.is_whole and journal.has_all_votes and journal.node in voters
+            if is_reliable and journal.first <= index <= len(journal) and not journal.fits[index - journal.first]:
+                versions.setdefault(journal.digest(index), {})[journal.node] = journal
+        holders = list(max(versions.values(), key=len, default={}).values())
+        if len(holders) > len(voters) // 2:
+            self._differs(holders[0], index)
 
     def _compare_size(self, size: int, decided_end: int) -> None:
         """Check that the file still has what is known to have been in it."""
