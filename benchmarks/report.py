@@ -31,7 +31,7 @@ def report(names: Iterable[str] = tables.RENDERERS) -> None:
             if result is not None and plots.draw(name, result, PLOTS / f"{name}.svg"):
                 text += f"\n\n![{name}]({PLOTS.name}/{name}.svg)"
         except ImportError:
-            say("There are no plots: matplotlib is not installed (pip install 'votesync[bench]').")
+            say("There are no plots: matplotlib is not installed (pip install '.[bench]').")
         page.write_text(placed(page.read_text("utf-8"), name, text), "utf-8")
 
 

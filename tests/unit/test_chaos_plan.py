@@ -131,3 +131,9 @@ def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
     assert len(whole) == 11
     assert whole[5] == ("…", "", "(190 more)")
     assert time_line([], []).rows == ()
+
+
+def test_a_leader_that_joined_after_the_plan_was_drawn_is_no_target():
+    step = next(step for step in draw(5, 120, 3, 3, CHAOS_KINDS) if step.target == "leader")
+    assert victims(step, {"leader": 2}, 3) == (2,)
+    assert victims(step, {"leader": 5}, 3) == ()

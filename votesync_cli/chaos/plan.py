@@ -88,9 +88,10 @@ def schedule(steps: Sequence[PlannedFault]) -> Table:
 
 
 def victims(step: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[int, ...]:
-    """The nodes (or clients) that the target selects, out of `count`; none if no node has the role now."""
+    """The nodes (or clients) that the target selects, out of `count`; none if none of these has the role now."""
     if step.target in TARGET_ROLES:
-        return (roles[step.target],) if step.target in roles else ()
+        node = roles.get(step.target)
+        return (node,) if node is not None and node < count else ()  # it may have joined after the plan was drawn
     many = {"one": 1, "minority": max(1, (count - 1) // 2), "majority": count // 2 + 1}.get(step.target)
     return tuple(sorted(step.order[:many]))
 
