@@ -46,7 +46,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path):
     clone(tmp_path / "clone")
     shell = Shell(tmp_path)
     try:
-        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export DOCKER_HOST={NOWHERE} COLUMNS=80")
+        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export DOCKER_HOST={NOWHERE}")
         for command, shown in commands():
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
             seen = shell.run(watched)

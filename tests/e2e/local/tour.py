@@ -31,6 +31,7 @@ _DROPPED = re.compile(r"(Waiting for |Some ports are in use|note: )")
 # What may differ, in this order. Everything else is compared as it is.
 FORMS = (
     (re.compile(r"^│ (term |leader | ).*"), ""),  # the further lines of a round in `tail`: who voted, how many messages
+    (re.compile(r"([━─])\1{2,}"), r"\1"),  # the borders of a table, which is as wide as the terminal
     (re.compile(r"send-[0-9a-f]{12}"), "SESSION"),
     (re.compile(r"\d\d:\d\d:\d\d(\.\d+)?"), "CLOCK"),
     (re.compile(r"(?<![\w.])[+-]?\d[\d,.]*? ?(µs|ms|s)\b"), "TIME"),
