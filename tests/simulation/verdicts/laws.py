@@ -14,6 +14,7 @@ from itertools import chain
 from pathlib import Path
 from random import Random
 
+from tests.simulation.checkers import Violation
 from tests.simulation.verdicts import changes
 from tests.simulation.verdicts.recording import Recording, Run, draw_plan, record
 from votesync_cli.verify.check import Evidence, check
@@ -39,7 +40,12 @@ def check_seeds(seeds) -> Outcome:
     outcome = Outcome()
     for seed in seeds:
         with tempfile.TemporaryDirectory(prefix="votesync-laws-") as directory:
-            outcome.add(Trial(seed, Path(directory)).check_laws())
+            try:
+                trial = Trial(seed, Path(directory))
+            except Violation as violation:
+                outcome.broken.append(f"seed {seed} is no honest run: {violation}")
+            else:
+                outcome.add(trial.check_laws())
     return outcome
 
 
