@@ -68,8 +68,7 @@ def timeline(
             return 0
         recording = votes_to_draw(case, index, _select_rounds(index, choice), with_messages=clients or has_violations(rows))
     choice = _limit_to_last(choice, recording)
-    if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
-        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
+    _require_rounds(rounds, choice, index, recording)
     picture = diagram_of(case, recording, rows, choice)
     if svg is None and html is None and shiviz is None:
         return _shown(picture, common)
@@ -139,6 +138,12 @@ def _parse_choice(rounds: str | None, last: int | None) -> DiagramScope:
 
 def _round_numbers(recording: Recording) -> list[int]:
     return list(recording.traces if recording.custom is None else recording.rounds_by_offset.values())
+
+
+def _require_rounds(rounds: str | None, choice: DiagramScope, index: VoteLogIndex, recording: Recording) -> None:
+    """Raise Inconclusive if --rounds names only rounds that the logs do not have."""
+    if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
+        raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
 
 
 def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
