@@ -81,7 +81,10 @@ class EveryRequestIsAnswered(Checker):
         return [node for node in running if self.messages[node] or self.questions[node] > 0]
 
     def at_end(self, world):
-        limit = world.now + 2 * TOO_LONG
+        # The time of a core stands still until a clock that was set back has caught up.
+        running = [node for node in world.nodes if node.core is not None]
+        standstill = max([0, *(int((node.state.now - node.ticks()) / node.rate) for node in running)])
+        limit = world.now + standstill + 2 * TOO_LONG
         world.run_until(lambda: world.now > limit or not self.unanswered(world))
         for node in self.unanswered(world):
             waiting = sorted(key[1:] for key in self.messages[node])
