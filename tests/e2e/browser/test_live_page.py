@@ -227,6 +227,7 @@ def test_each_step_of_a_lesson_comes_true_on_three_nodes(page, cluster, name):
     expect(lesson).to_be_hidden()
 
 
+@pytest.mark.long
 def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
     heal(page, cluster)
     page.locator("#orders >> text=Lessons").click()
@@ -242,6 +243,7 @@ def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
 
 
+@pytest.mark.long
 def test_guests_write_and_follow_the_presenter_but_break_nothing(open_page, server, page):
     guest = open_page(server["guests"], 390, 844)
     expect(guest.locator("#write")).to_be_visible(timeout=PATIENCE)
