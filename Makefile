@@ -64,7 +64,7 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks and all suites; six to eight minutes on two cores
+test: $(TESTS) ## Run the checks and all suites; about ten minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
@@ -90,7 +90,7 @@ $(SUITES): $(TESTS)
 
 ##@ Before a release
 
-long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; about an hour
+long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; more than an hour
 	@$(BIN)/python -m tests.run_all $(LONG)
 
 $(SERVERS): $(TESTS) requirements-servers.txt
