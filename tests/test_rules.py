@@ -43,7 +43,7 @@ def test_the_page_lists_tests_for_every_rule():
         PAGE.write_text(page, "utf-8")
     for number, _, column in ROW.findall(page):
         named = re.findall(r"\(\.\./(.*?)\)", column)
-        assert named or int(number) > 56, f"rule {number} has no test"
+        assert named, f"rule {number} has no test"
         assert set(named) <= set(tests.get(int(number), ())), f"rule {number}: run this test with UPDATE_SNAPSHOTS=1"
 
 
