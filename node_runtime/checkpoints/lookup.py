@@ -7,7 +7,6 @@ stands, so counting the session's blocks backwards from there finds any other. O
 from __future__ import annotations
 
 import hashlib
-import re
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
@@ -19,10 +18,10 @@ from node_runtime.core.search import Search
 from node_runtime.core.sessions import ENTRY_BYTES, entry_key, mark_of
 from node_runtime.core.steps import CHECKPOINT, LookedUp
 from node_runtime.errors import FileDiskError
+from node_runtime.protocol.block_parser import NATIVE_BLOCK_START
 from node_runtime.protocol.blocks import is_same
 from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 
-_BLOCK_START = re.compile(rb"Container \d+ \nMensagem: client (\S+) time: ")
 _LONGEST_START = 128
 _READ = 256 * 1024
 _REPAIR_WAIT = 2 * SECOND  # how long a client waits for the repair of a damaged stretch
@@ -53,7 +52,7 @@ class Lookups:
 
     def begin(self, search: Search) -> None:
         """Look for all messages that the search has not found."""
-        start = _BLOCK_START.match(search.messages[0].block)
+        start = NATIVE_BLOCK_START.match(search.messages[0].block)
         if start is None or start[1] != search.session.encode():  # the text protocol: nobody else knows the session's name
             self._place.report(LookedUp(search, frozenset()))
             return
@@ -110,7 +109,7 @@ class Lookups:
         for offset, size in blocks(stretch.start, stretch.end, _READ):
             data = self._place.file.read(offset, size + _LONGEST_START)
             content.update(data[:size])
-            for match in _BLOCK_START.finditer(data):
+            for match in NATIVE_BLOCK_START.finditer(data):
                 if match[1] in offsets and match.start() < size:
                     offsets[match[1]].append(offset + match.start())
             yield Pause.BUSY

@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from node_runtime.clock import steady_ticks
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.client_port import NodePort, check_cluster
+from node_runtime.protocol.block_parser import BLOCK_START
 from node_runtime.protocol.budget import READ_CHUNK, READERS
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line, parse_read
 
@@ -238,7 +239,7 @@ class Readers:
             return ""
         data = self._read(start, min(READ_CHUNK, limit - start))
         if start + len(data) < limit:
-            data = data[: data.rfind(b"\nContainer ") + 1]
+            data = data[: data.rfind(BLOCK_START) + 1]
         try:
             text = data.decode()
         except UnicodeDecodeError:

@@ -12,13 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.blocks import native_block, render_round
 from tests.unit.run_maker import story
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import Budget, copy, copy_journal
 from votesync_cli.runs.pack import archive_name, pack_run, unpacked
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
+from votesync_cli.votes.blocks import LineCounter
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 

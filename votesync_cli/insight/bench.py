@@ -8,11 +8,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.messages import MAX_MESSAGE
 from votesync_cli.errors import CommandFailed, check_range
 from votesync_cli.jsonlines import json_object
 from votesync_cli.result import Answer, Part, Table
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
+from votesync_cli.votes.blocks import LineCounter
 from votesync_cli.votes.text import duration, round_numbers
 
 ROWS = 14  # of the histogram, at most

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.blocks import render_block
 from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced, turns_text
 from votesync_cli.jsonlines import pick
 from votesync_cli.result import Part, Quote, Table, plural
@@ -77,7 +78,8 @@ class Explanation:
         """The reasons, the steps with their times, and the waits."""
         parts: list[Part] = [*self.why]
         if self.place is not None and (block := self.place.block) is not None:
-            lines = (str(block.line), f"Container {block.node} "), (str(block.line + 1), f"Mensagem: {block.body}")
+            header, body, _ = render_block(block.node, block.body).decode().split("\n")
+            lines = (str(block.line), header), (str(block.line + 1), body)
             parts += ["", Quote(lines)]
         if self.steps:
             parts += ["", Table(("after", "", ""), tuple(map(self._cells, self.steps)), frozenset({"after"}))]

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime import platform
+from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from votesync_cli.engines.base import Engine, Observed
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files, recovery
@@ -22,7 +23,7 @@ from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
-from votesync_cli.votes.blocks import BLOCK_START, ROUND_END, LineCounter
+from votesync_cli.votes.blocks import LineCounter
 
 MOST_BYTES = 1024 * 1024 * 1024  # that one run keeps
 MOST_SECONDS = 15.0  # limit for gathering, so that `down` is not delayed

@@ -1,4 +1,4 @@
-"""Parses a shared file into rounds and blocks, and finds one of them. Pure.
+"""Groups the blocks of a shared file into rounds, with line numbers, and looks up a round or a block. Pure.
 
 A session's messages appear in the file in the order of their numbers and without gaps. So if a session began with message 1,
 its k-th block is message k.
@@ -11,11 +11,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from node_runtime.protocol.block_parser import ROUND_END, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR, parse_body
-
-_HEADER = b"Container "
-_BODY = b"Mensagem: "
-BLOCK_START, ROUND_END = b"\n" + _HEADER, b"\n" + SEPARATOR[:-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +34,9 @@ class Block:
 
 @dataclass(frozen=True, slots=True)
 class FileRound:
-    """The `ordinal`-th round in the file, from byte `start` and line `first`. `end` and `last` are None if it is not closed.
+    """The `ordinal`-th round in the file: bytes `start` to `end`, lines `first_line` to `last_line`.
 
+    `end` and `last_line` are None if the round has no separator yet.
     `find_round` sets `block` if it was asked for a block, and `is_separator` if asked for the line that closes the round.
     """
 
@@ -53,34 +51,48 @@ class FileRound:
 
 
 def rounds_in(lines: Iterable[bytes]) -> Iterator[FileRound]:
-    """Parse a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
-    seen: Counter[str] = Counter()
-    blocks: list[Block] = []
-    offset, start, first, ordinal = 0, 0, 1, 1
-    header: tuple[int, int, int] | None = None
-    for line, data in enumerate(lines, 1):
-        if data == SEPARATOR:
-            end = offset + len(data)
-            yield FileRound(start, first, end, line, ordinal, tuple(blocks))
-            blocks, start, first, ordinal = [], end, line + 1, ordinal + 1
-        elif header is not None and data.startswith(_BODY):
-            blocks.append(_block(header, data[len(_BODY) :].rstrip(b"\n").decode(errors="replace"), seen))
-        header = (line, offset, int(data[10:-1])) if data.startswith(_HEADER) and data[10:-1].strip().isdigit() else None
-        offset += len(data)
+    """Yield the rounds of a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
+    session_counts: Counter[str] = Counter()
+    round_lines: list[bytes] = []
+    start = 0
+    first_line = 1
+    ordinal = 1
+    for line_number, line in enumerate(lines, 1):
+        round_lines.append(line)
+        if line == SEPARATOR:
+            data = b"".join(round_lines)
+            end = start + len(data)
+            blocks = _parse_blocks(data, start, first_line, session_counts)
+            yield FileRound(start, first_line, end, line_number, ordinal, blocks)
+            round_lines = []
+            start = end
+            first_line = line_number + 1
+            ordinal += 1
+    blocks = _parse_blocks(b"".join(round_lines), start, first_line, session_counts)
     if blocks:
-        yield FileRound(start, first, None, None, ordinal, tuple(blocks))
+        yield FileRound(start, first_line, None, None, ordinal, blocks)
 
 
-def _block(header: tuple[int, int, int], body: str, seen: Counter[str]) -> Block:
-    parsed = parse_body(body)
-    if parsed is None:
-        return Block(*header, "", "", body, 0, body)
-    seen[parsed.session] += 1
-    return Block(*header, parsed.session, parsed.time, parsed.text, seen[parsed.session], body)
+def _parse_blocks(data: bytes, start: int, first_line: int, session_counts: Counter[str]) -> tuple[Block, ...]:
+    """Return the blocks of the round that begins at byte `start`, and add them to `session_counts`."""
+    blocks = []
+    line = first_line
+    previous_offset = 0
+    for offset, node, body in find_blocks(data):
+        line += data.count(b"\n", previous_offset, offset)
+        previous_offset = offset
+        parsed = parse_body(body)
+        if parsed is None:
+            blocks.append(Block(line, start + offset, node, "", "", body, 0, body))
+            continue
+        session_counts[parsed.session] += 1
+        number = session_counts[parsed.session]
+        blocks.append(Block(line, start + offset, node, parsed.session, parsed.time, parsed.text, number, body))
+    return tuple(blocks)
 
 
 class Wanted(NamedTuple):
-    """What to find; set one of them: a line, the offset at which a round starts, or the (session, number) of a message."""
+    """What `find_round` looks for. Set one field: a line, the offset of a round, or the (session, number) of a message."""
 
     line: int | None = None
     offset: int | None = None
@@ -88,7 +100,7 @@ class Wanted(NamedTuple):
 
 
 def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
-    """Find the round that contains what is wanted."""
+    """Return the round that contains the wanted line, offset or message, or None."""
     for round_ in rounds_in(lines):
         if wanted.offset == round_.start:
             return round_
@@ -101,17 +113,17 @@ def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
 
 
 class LineCounter:
-    """Counts how often lines begin with some patterns, in a shared file that is fed in pieces. Much faster than parsing."""
+    """Counts the lines that begin with certain patterns, in a file that is fed in chunks. Much faster than parsing."""
 
     def __init__(self, patterns: Iterable[bytes]) -> None:
         self.counts = dict.fromkeys(patterns, 0)
         self.size = 0
-        self._end = b"\n"
+        self._tail = b"\n"
 
-    def feed(self, piece: bytes) -> None:
-        """The next piece."""
-        data = self._end + piece
+    def feed(self, chunk: bytes) -> None:
+        """Count the patterns in the next chunk, including those that begin in the previous one."""
+        data = self._tail + chunk
         for pattern in self.counts:
-            self.counts[pattern] += data.count(pattern) - self._end.count(pattern)
-        self.size += len(piece)
-        self._end = data[-len(ROUND_END) :]
+            self.counts[pattern] += data.count(pattern) - self._tail.count(pattern)
+        self.size += len(chunk)
+        self._tail = data[-len(ROUND_END) :]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.engines.polling import wait_until
 from votesync_cli.insight.numbers import evenness, spread
 from votesync_cli.insight.report.clients import OrderReader, clients
@@ -45,4 +46,4 @@ def _sent(cluster: Cluster) -> int:
 
 def _written(cluster: Cluster) -> int:
     """The number of entries in the shared file."""
-    return cluster.output.read_bytes().count(b"\nMensagem: ") if cluster.output.exists() else 0
+    return cluster.output.read_bytes().count(BODY_START) if cluster.output.exists() else 0

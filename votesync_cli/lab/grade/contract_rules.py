@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, HEADER_PREFIX
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.client_lines import hello_request
 from votesync_cli.jsonlines import json_object
@@ -19,7 +20,7 @@ from votesync_cli.votes.node_output import NodeOutput, QuotedLine, describe_fail
 SHOWN_LINES = 4  # of a file that lacks a message
 SLOW_HINT = "If it only needs more time, use --timeout."
 
-_HEADER = re.compile(rb"Container \d+ ?")
+_HEADER = re.compile(HEADER_PREFIX + rb"\d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
 # A part of what a node printed -> what probably causes it.
 _KEEP_RUNNING = "A node has to keep running: wait for its threads, and accept clients in a loop."
@@ -185,7 +186,7 @@ def _hint_for_file(message: TrialMessage, file: bytes) -> str:
         return 'End lines with "\\n" alone: open the file with newline="\\n".'
     if message.line.encode() in file:
         return "End the line with a newline, right after the text of the message."
-    if file.count(b"\nMensagem: ") == 1 and b" - message: " in file and f" {message.session} ".encode() not in file:
+    if file.count(BODY_START) == 1 and b" - message: " in file and f" {message.session} ".encode() not in file:
         return 'Only one message is left: open the file for appending ("a"), not for writing ("w").'
     return "Write exactly these three lines for each message."
 
@@ -195,7 +196,7 @@ def judge_framing(file: bytes) -> Breach | None:
     lines = file.removesuffix(b"\n").split(b"\n")
     separator = SEPARATOR.removesuffix(b"\n")
     for index, line in enumerate(lines):
-        if line != separator and not line.startswith(b"Mensagem: ") and not _HEADER.fullmatch(line):
+        if line != separator and not line.startswith(BODY_PREFIX) and not _HEADER.fullmatch(line):
             hint = "Write nothing but `Container <ID> `, `Mensagem: …` and the separator."
             if line and not line.strip(b"#"):
                 hint = f"The separator has {len(separator)} number signs, not {len(line)}."

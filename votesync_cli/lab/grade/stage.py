@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.engines.polling import ticks
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -24,7 +25,6 @@ TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
 STALL = 0.02  # seconds for which opening the shared file takes longer
 REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can listen again at once."
 
-_BLOCK = re.compile(rb"^Container (\d+) $", re.MULTILINE)
 _REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
 
 
@@ -187,8 +187,8 @@ class TrialCluster:
 
     def _writer(self) -> int:
         """The node that wrote last."""
-        headers: Sequence[bytes] = _BLOCK.findall(self.output.read_bytes()) if self.output.exists() else ()
-        writers = [int(node) for node in headers if int(node) in self.addresses]
+        data = self.output.read_bytes() if self.output.exists() else b""
+        writers = [node for _, node, _ in find_blocks(data) if node in self.addresses]
         return writers[-1] if writers else 0
 
     def _fill_disk(self, room: int) -> str:

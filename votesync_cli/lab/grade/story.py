@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import parse_body
 from votesync_cli.jsonlines import json_object
 from votesync_cli.lab.grade.trial import Trial, TrialMessage
@@ -130,7 +131,7 @@ def _shortened(text: str, length: int) -> str:
 
 def session_of(place: Place) -> str:
     """The session of a block; "" if it has another form."""
-    body = parse_body(place.text.partition("\nMensagem: ")[2])
+    body = parse_body(place.text.partition(BODY_START.decode())[2])
     return body.session if body is not None else ""
 
 
