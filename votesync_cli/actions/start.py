@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -132,42 +132,88 @@ def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Obser
 def execute_plan(
     run: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
 ) -> Sequence[NodeStatus] | None:
-    """Start the nodes, wait until they are ready, start the clients. If anything stops it, even Ctrl-C, it is rolled back."""
-    engine, project = run.engine, run.project
+    """Start or update the nodes, change the members, and start the clients.
+
+    An error or Ctrl-C causes a rollback, unless a rolling update or a change of members has begun. Returns the status of the
+    nodes, or None without `wait`.
+    """
+    can_roll_back = rollback
     try:
-        choice.note_engine(project, engine.name)
-        started = time.monotonic()
-        engine.prepare(project)
-        run.deadline += time.monotonic() - started  # building an image is not what --timeout is for
-        journals.note_members(project)
-        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"] if project.has_changed else []
-        rolling = disruptive_steps(run, steps)
-        clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
-        run.carry_out([step for step in steps if step not in (*leaving, *rolling, *clients)])
-        if rolling:
-            rollback = False  # it would remove the nodes that are up to date, and the majority with them
-            roll(run, rolling, wait=wait)
-        if project.has_changed:
-            rollback = False  # who is a member is decided by the cluster, and what was decided stays
-            check: Callable[[], None] = partial(run.check_alive, "node") if wait else lambda: None
-            ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]
-            converge(engine, project, run.deadline, partial(_retire, run, leaving), leaving=ids, check=check)
-        nodes = run.await_ready() if wait else None
-        run.carry_out(clients)
-        if wait:
-            run.check_alive("client")
-    except (VotesyncError, KeyboardInterrupt) as error:
-        if rollback:
-            _roll_back(run, alone=not before)
-        if isinstance(error, KeyboardInterrupt):
-            ending = "the changes were rolled back" if rollback else "what was already started keeps running"
-            raise Interrupted(f"Interrupted: {ending}.", "Run `votesync up` to try again.") from None
+        _prepare_engine(run)
+        phases = _split_into_phases(run, steps)
+        run.carry_out(phases.immediate)
+        if phases.rolling:
+            can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
+            roll(run, phases.rolling, wait=wait)
+        if run.project.has_changed:
+            can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
+            _change_members(run, phases.leaving, wait=wait)
+        return _start_clients(run, phases.clients, wait=wait)
+    except VotesyncError:
+        if can_roll_back:
+            _roll_back(run, is_new_project=not before)
         raise
+    except KeyboardInterrupt:
+        outcome = "what was already started keeps running"
+        if can_roll_back:
+            _roll_back(run, is_new_project=not before)
+            outcome = "the changes were rolled back"
+        raise Interrupted(f"Interrupted: {outcome}.", "Run `votesync up` to try again.") from None
+
+
+class _Phases(NamedTuple):
+    """The steps of a plan, grouped by when they run."""
+
+    immediate: list[Operation]  # everything that is in none of the later groups
+    rolling: list[Operation]  # healthy nodes, which are recreated one at a time
+    leaving: list[Operation]  # nodes that are removed once they are no longer members
+    clients: list[Operation]  # clients, which start when the cluster is ready
+
+
+def _prepare_engine(run: Rollout) -> None:
+    """Record the engine and the number of members, and create what the services need."""
+    choice.note_engine(run.project, run.engine.name)
+    started = time.monotonic()
+    run.engine.prepare(run.project)
+    run.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+    journals.note_members(run.project)
+
+
+def _split_into_phases(run: Rollout, steps: Sequence[Operation]) -> _Phases:
+    """Group the steps of a plan by when they run."""
+    leaving = []
+    if run.project.has_changed:
+        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
+    rolling = disruptive_steps(run, steps)
+    clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
+    immediate = [step for step in steps if step not in (*leaving, *rolling, *clients)]
+    return _Phases(immediate, rolling, leaving, clients)
+
+
+def _change_members(run: Rollout, leaving: Sequence[Operation], *, wait: bool) -> None:
+    """Add and remove members until the cluster has the nodes of the compose file."""
+
+    def check_nodes() -> None:
+        if wait:
+            run.check_alive("node")
+
+    leaving_ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]  # cluster_sync_1 is node 0
+    converge(run.engine, run.project, run.deadline, partial(_retire, run, leaving), leaving=leaving_ids, check=check_nodes)
+
+
+def _start_clients(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
+    """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
+    if not wait:
+        run.carry_out(steps)
+        return None
+    nodes = run.await_ready()
+    run.carry_out(steps)
+    run.check_alive("client")
     return nodes
 
 
 def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
-    """A node is no member any more: remove it, and keep its journal where nobody starts with it again."""
+    """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
     service = node_service(node)
     for line in run.engine.discard(run.project, [service]):
         say(line)
@@ -175,11 +221,11 @@ def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
     journals.retire(run.project, service, node)
 
 
-def _roll_back(run: Rollout, *, alone: bool) -> None:
+def _roll_back(run: Rollout, *, is_new_project: bool) -> None:
     """Undo what this run did. Raises: Interrupted after a second Ctrl-C."""
     try:
-        run.undo(alone=alone)
-        if alone:
+        run.undo(alone=is_new_project)
+        if is_new_project:
             choice.note_engine(run.project, None)
             if run.engine.name not in choice.ELSEWHERE:
                 journals.forget_members(run.project)
