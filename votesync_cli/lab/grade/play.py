@@ -27,6 +27,12 @@ from votesync_cli.votes.sections import is_mark_without_time, read_sections
 
 LULL = 1.0  # seconds that clients try while nobody has to answer
 SLOW_DISK = 1.0  # seconds for which the disk is slow in a phase that `stalls`
+STALL = 0.02  # seconds for which opening the shared file then takes longer
+# The same while both sides of a cut answer. The side that waits for its timeouts enters only every few seconds, so the other
+# side has to be inside nearly all the time, even on a busy machine.
+SPLIT_STALL = 0.2
+IDLE = 0.5  # seconds without a message after which the links count as idle
+IDLE_ATTEMPTS = 4
 ENDS = {"heal": ("partition", "cut", "delay", "drop", "dup", "reorder"), "start": ("kill", "fill-disk"), "unpause": ("pause",)}
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
 MARKS_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
@@ -103,6 +109,8 @@ class TrialPlayer:
         for client in self._clients.values():
             client.go_home()
         if phase.first:
+            if phase.manner == "stay":
+                self._await_idle_links()
             self._disturb(phase)
         crowd = Crowd(list(self._clients.values()), phase)
         try:
@@ -128,16 +136,26 @@ class TrialPlayer:
         if phase.manner == "stay":
             # A lock splits when the nodes have given up on each other, which may take the whole timeout.
             self._wait(lambda: crowd.do_both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
-            self._stall(crowd, self._setup.timeout / 2 if crowd.do_both_sides_answer else 0)
+            self._stall(crowd, self._setup.timeout / 2 if crowd.do_both_sides_answer else 0, SPLIT_STALL)
             return
-        self._stall(crowd, SLOW_DISK if phase.stalls else 0)
+        self._stall(crowd, SLOW_DISK if phase.stalls else 0, STALL)
         self._wait(lambda: crowd.is_done, lambda: crowd.answers, timeout if phase.proves else LULL)
 
-    def _stall(self, crowd: Crowd, seconds: float) -> None:
+    def _await_idle_links(self) -> None:
+        """Wait until the nodes stop talking, or give up on those that always do.
+
+        A partition that cuts off the release of a lock stops one side for good, and then the lock cannot split.
+        """
+        for _ in range(IDLE_ATTEMPTS):
+            before = self._stage.peer_messages()
+            if before is None or self._stop.wait(IDLE) or self._stage.peer_messages() == before:
+                return
+
+    def _stall(self, crowd: Crowd, seconds: float, delay: float) -> None:
         """Keep the disk slow for so many seconds, or until the clients are done."""
         until = time.monotonic() + seconds
         while time.monotonic() < until and not crowd.is_done and not self._stop.wait(_POLL / 5):
-            self._stage.stall_file()
+            self._stage.stall_file(delay)
 
     def _victims(self) -> set[int]:
         """Return the nodes that are dead, paused or cut off now."""

@@ -22,7 +22,6 @@ from votesync_cli.votes.node_output import NodeOutput
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
-STALL = 0.02  # seconds for which opening the shared file takes longer
 REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can listen again at once."
 
 _REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
@@ -112,7 +111,7 @@ class TrialCluster:
                 waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
         return waited / 1e9
 
-    def stall_file(self) -> None:
+    def stall_file(self, seconds: float) -> None:
         """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
 
         A critical section takes microseconds, so two nodes that may both enter it rarely meet there by chance. This holds the
@@ -126,7 +125,7 @@ class TrialCluster:
             fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO, which would end this process
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
             try:
-                time.sleep(STALL)
+                time.sleep(seconds)
             finally:
                 fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
 
