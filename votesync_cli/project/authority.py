@@ -1,7 +1,7 @@
-"""The cluster's certificate authority: makes the certificates of nodes and of the operator, and the clients' tokens.
+"""The cluster's certificate authority (CA): creates the certificates of nodes and of the operator, and the clients' tokens.
 
-Everything lies under `.votesync/tls`, readable by its owner only. The authority's key is in a directory of its own, which no
-node gets to see.
+Everything is stored under `.votesync/tls` and readable only by its owner. The CA's key has a separate directory, which is never
+mounted into a node.
 """
 
 from __future__ import annotations
@@ -27,14 +27,19 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
-CA, CERT, KEY, TOKEN = "ca.pem", "cert.pem", "key.pem", "token"  # names of files in each directory
+# File names, the same in each directory.
+CA = "ca.pem"
+CERT = "cert.pem"
+KEY = "key.pem"
+TOKEN = "token"
 
-# No clock decides who is a member, so every clock has to find these valid, even one that starts in 1970.
-_ALWAYS = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+# Membership must not depend on clocks, so certificates are valid at any time, even for a clock that starts in 1970.
+_VALID_FROM = datetime(1970, 1, 1, tzinfo=UTC)
+_VALID_UNTIL = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 
 
 class Authority:
-    """The authority of one cluster. Files are made when they are first asked for, and stay the same from then on."""
+    """The CA of one cluster. Files are created on first use and do not change afterwards."""
 
     def __init__(self, directory: Path, cluster: str) -> None:
         self._directory = directory
@@ -42,22 +47,22 @@ class Authority:
 
     @property
     def ca(self) -> Path:
-        """The authority's certificate, which is no secret."""
+        """The CA's certificate, which is not secret."""
         return self._directory / "authority" / CA
 
     @property
     def fingerprint(self) -> str:
-        """Tells this authority from others."""
+        """A short hash that identifies this CA."""
         return hashlib.sha256(_read(self.ca)).hexdigest()[:16]
 
     @property
     def token(self) -> Path:
-        """The token that clients have to show."""
+        """The file with the token that clients must present."""
         return self.clients / TOKEN
 
     @property
     def read_token(self) -> Path:
-        """The token that readers have to show. It is random, so the token for writing tells nothing about it."""
+        """The file with the token for readers. It is random and independent of the token for writing."""
         return self._directory / "readers" / READ_TOKEN
 
     @property
@@ -67,41 +72,41 @@ class Authority:
 
     @property
     def monitoring(self) -> Path:
-        """The directory with what a monitoring tool needs: the same, with a token that does not let it write."""
+        """The directory with what a monitoring tool needs: the CA's certificate and a token that cannot write."""
         return self._directory / "monitoring"
 
     def node(self, node: int) -> TlsFiles:
-        """The certificate of a node. The tokens lie beside it.
+        """Return the certificate of a node. The tokens are in the same directory.
 
         Raises: EnvironmentFault.
         """
-        files = self._member(f"node_{node}", uri_of(self._cluster, "node", node))
+        files = self._ensure_certificate(f"node_{node}", uri_of(self._cluster, "node", node))
         _copy_secret(self.read_token, Path(files.key).parent)  # directories of earlier versions lack it
         return files
 
     def client(self, client: int) -> TlsFiles:
-        """The certificate of a client service, for what runs beside it. Clients themselves need only the token.
+        """Return the certificate for the supervisor of a client service. The client itself needs only the token.
 
         Raises: EnvironmentFault.
         """
-        return self._member(f"client_{client}", uri_of(self._cluster, "client", client))
+        return self._ensure_certificate(f"client_{client}", uri_of(self._cluster, "client", client))
 
     def operator(self) -> TlsFiles:
-        """The certificate of the operator, which speaks for no node.
+        """Return the certificate of the operator, which is not valid for any node.
 
         Raises: EnvironmentFault.
         """
-        return self._member("operator", uri_of(self._cluster, "operator"))
+        return self._ensure_certificate("operator", uri_of(self._cluster, "operator"))
 
     def key(self, node: int) -> str:
-        """What the nodes know the key of a seat by, in hexadecimal digits; empty if it has none."""
+        """Return the fingerprint by which the cluster knows a node's key, in hexadecimal. Empty if it has no certificate."""
         try:
             return key_of((self._directory / f"node_{node}" / CERT).read_text("ascii")).hex()
         except (OSError, ValueError):
             return ""
 
     def renew(self, node: int) -> TlsFiles:
-        """A certificate with a new key for a seat, for the node that replaces the one that had it.
+        """Replace the certificate and key of a node id, for the new node that takes over this id.
 
         Raises: EnvironmentFault.
         """
@@ -110,49 +115,53 @@ class Authority:
             shutil.rmtree(path)
         return self.node(node)
 
-    def _member(self, name: str, uri: str) -> TlsFiles:
+    def _ensure_certificate(self, name: str, uri: str) -> TlsFiles:
+        """Return the certificate in the directory `name`, after creating it for `uri` if there is none."""
         path = self._directory / name
         if not (path / CERT).exists():
             ca, ca_key, token = map(_read, (self.ca, self.ca.parent / KEY, self.token))
-            cert, key = _certificate(self._cluster, name, uri, ca, ca_key)
-            _store(path, {CA: ca, CERT: cert, KEY: key, TOKEN: token})
+            cert, key = _create_certificate(self._cluster, name, uri, ca, ca_key)
+            _create_directory(path, {CA: ca, CERT: cert, KEY: key, TOKEN: token})
         return TlsFiles(str(path / CA), str(path / CERT), str(path / KEY))
 
 
 def authority_of(project: ComposeProject) -> Authority:
-    """The authority of a project's cluster."""
+    """Return the CA of a project's cluster."""
     return open_authority(project.state_dir, project.cluster)
 
 
 def open_authority(state_dir: Path, cluster: str) -> Authority:
-    """The authority of the cluster whose state directory this is; the first call makes it.
+    """Return the CA of the cluster with this state directory. The first call creates it.
 
     Raises: EnvironmentFault.
     """
     authority = Authority(state_dir / "tls", cluster)
     make_directory(state_dir / "tls")
-    _guard(state_dir / "tls")
+    _restrict_permissions(state_dir / "tls")
     if not authority.ca.exists():
-        cert, key = _certificate(cluster, "authority")
-        _store(authority.ca.parent, {CA: cert, KEY: key})
+        cert, key = _create_certificate(cluster, "authority")
+        _create_directory(authority.ca.parent, {CA: cert, KEY: key})
     if not authority.token.exists():
-        _store(authority.clients, {CA: _read(authority.ca), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
-        shutil.rmtree(authority.monitoring, ignore_errors=True)  # it follows from the token that was here before
-        shutil.rmtree(authority.read_token.parent, ignore_errors=True)  # an access file that is revoked has both tokens
+        _create_directory(authority.clients, {CA: _read(authority.ca), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
+        shutil.rmtree(authority.monitoring, ignore_errors=True)  # it was derived from the previous token
+        shutil.rmtree(authority.read_token.parent, ignore_errors=True)  # a revoked access file contains both tokens
     if not authority.read_token.exists():
-        _store(authority.read_token.parent, {READ_TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
+        _create_directory(authority.read_token.parent, {READ_TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
     if not authority.monitoring.exists():
         token = monitoring_token(_read(authority.token).decode().strip())
-        _store(authority.monitoring, {CA: _read(authority.ca), TOKEN: token.encode()})
+        _create_directory(authority.monitoring, {CA: _read(authority.ca), TOKEN: token.encode()})
     return authority
 
 
-def _guard(directory: Path) -> None:
-    """Take the keys away from other users: copies, archives and git give them files that anybody can read."""
-    for path in (Path(parent, name) for parent, folders, files in os.walk(directory) for name in (*folders, *files)):
-        with contextlib.suppress(FileNotFoundError, PermissionError):  # another `up` is at work; a mount with one mode for all
-            if path.stat().st_mode & 0o077:
-                path.chmod(0o700 if path.is_dir() else 0o600)
+def _restrict_permissions(directory: Path) -> None:
+    """Make all files readable only by their owner. Copies, archives and git checkouts leave them world-readable."""
+    for parent, folders, files in os.walk(directory):
+        for name in (*folders, *files):
+            path = Path(parent, name)
+            # Another `up` may have renamed the file, and some mounts have one fixed mode for all files.
+            with contextlib.suppress(FileNotFoundError, PermissionError):
+                if path.stat().st_mode & 0o077:
+                    path.chmod(0o700 if path.is_dir() else 0o600)
 
 
 def _read(path: Path) -> bytes:
@@ -161,7 +170,7 @@ def _read(path: Path) -> bytes:
 
 
 def _copy_secret(source: Path, directory: Path) -> None:
-    """Put a file into a directory that exists, whole or not at all, unless the same is there already.
+    """Copy a file atomically into an existing directory, unless an identical file is already there.
 
     Raises: EnvironmentFault.
     """
@@ -169,10 +178,10 @@ def _copy_secret(source: Path, directory: Path) -> None:
     content = _read(source)
     if target.exists() and _read(target) == content:
         return
-    draft = directory / f".{source.name}.{secrets.token_hex(4)}.new"
+    temporary = directory / f".{source.name}.{secrets.token_hex(4)}.new"
     with using(target):
-        _write_secret(draft, content)
-        draft.replace(target)
+        _write_secret(temporary, content)
+        temporary.replace(target)
         platform.sync_path(directory)
 
 
@@ -183,32 +192,32 @@ def _write_secret(path: Path, content: bytes) -> None:
     give(path)
 
 
-def _store(path: Path, files: Mapping[str, bytes]) -> None:
-    """Make a directory with these files, all at once: whoever finds it finds it whole. One that exists already stays.
+def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
+    """Create a directory with these files atomically. If it already exists, keep the existing one.
 
     Raises: EnvironmentFault.
     """
-    draft = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
+    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
     try:
-        draft.mkdir(mode=0o700)
-        give(draft)
+        temporary.mkdir(mode=0o700)
+        give(temporary)
         for name, data in files.items():
-            _write_secret(draft / name, data)
-        platform.sync_path(draft)
+            _write_secret(temporary / name, data)
+        platform.sync_path(temporary)
         try:
-            draft.rename(path)
+            temporary.rename(path)
         except OSError:
-            if not path.exists():  # else another `up` was quicker
+            if not path.exists():  # if it exists, another `up` was faster
                 raise
         platform.sync_path(path.parent)
     except OSError as error:
         raise unusable(path, error) from None
     finally:
-        shutil.rmtree(draft, ignore_errors=True)
+        shutil.rmtree(temporary, ignore_errors=True)
 
 
-def _certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key: bytes = b"") -> tuple[bytes, bytes]:
-    """A certificate and its key, both as PEM: one for `uri` that the authority signs, or that of a new authority."""
+def _create_certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key: bytes = b"") -> tuple[bytes, bytes]:
+    """Create a certificate and its key, both as PEM: signed by the CA for `uri`, or without `uri` for a new CA."""
     with importing():
         from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
@@ -221,19 +230,19 @@ def _certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key
     builder = (
         x509.CertificateBuilder(subject_name=subject, public_key=key.public_key(), serial_number=x509.random_serial_number())
         .issuer_name(x509.load_pem_x509_certificate(ca).subject if uri else subject)
-        .not_valid_before(_ALWAYS[0])
-        .not_valid_after(_ALWAYS[1])
+        .not_valid_before(_VALID_FROM)
+        .not_valid_after(_VALID_UNTIL)
     )
-    signed = _extended(builder, key, signer, uri).sign(signer, hashes.SHA256())
-    form = serialization.PrivateFormat.PKCS8
+    signed = _add_extensions(builder, key, signer, uri).sign(signer, hashes.SHA256())
+    key_format = serialization.PrivateFormat.PKCS8
     pem = serialization.Encoding.PEM
-    return signed.public_bytes(pem), key.private_bytes(pem, form, serialization.NoEncryption())
+    return signed.public_bytes(pem), key.private_bytes(pem, key_format, serialization.NoEncryption())
 
 
-def _extended(
+def _add_extensions(
     builder: x509.CertificateBuilder, key: EllipticCurvePrivateKey, signer: EllipticCurvePrivateKey, uri: str
 ) -> x509.CertificateBuilder:
-    """What the certificate may be used for; strict verifiers want all of it."""
+    """Add the extensions that say what the certificate may be used for. Strict verifiers require all of them."""
     from cryptography import x509
 
     is_authority = not uri

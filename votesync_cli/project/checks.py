@@ -1,6 +1,6 @@
 """Checks that the services of a compose file form one cluster: ids, peers, ports, and valid settings for each service.
 
-The node's own reader of its environment is asked (`NodeConfig.from_env`), so that what passes here, the node accepts.
+Settings are checked with the node's own parser (`NodeConfig.from_env`), so the node accepts whatever passes here.
 """
 
 from __future__ import annotations
@@ -13,34 +13,38 @@ from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadCon
 from votesync_cli.project.document import MEND, Document
 from votesync_cli.project.services import Service
 
-_NODE = (
+_NODE_VARIABLES = (
     "ID CLUSTER BIND PORT CLUSTER_PORT PEERS SHARED_DIR DATA_DIR WRITER FAULTS SEED FILE KEEP MARKS_DIR GENERATION"
     " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS"
 )
-_CLIENT = (
+_CLIENT_VARIABLES = (
     "ID CLUSTER NODES MESSAGES RATE WATCH_RATE IN_FLIGHT SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES"
     " NODE_PROTOCOL"
 )
-_LINKS = "NODES PEERS LINKS DATA_DIR FAULTS PROBE"
-_VARIABLES = {"node": {*_NODE.split(), *TUNABLES}, "client": {*_CLIENT.split()}, "links": {*_LINKS.split()}}
+_LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE"
+_VARIABLES = {
+    "node": {*_NODE_VARIABLES.split(), *TUNABLES},
+    "client": {*_CLIENT_VARIABLES.split()},
+    "links": {*_LINKS_VARIABLES.split()},
+}
 
-Links = Mapping[tuple[int, int], Address]  # (from, to) -> where the link begins
+Links = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
 def check_services(source: Document, services: Sequence[Service]) -> None:
     """Check every service against the others.
 
-    Raises: ComposeFileError for the first thing that cannot work.
+    Raises: ComposeFileError for the first problem.
     """
     nodes = [service for service in services if service.role == "node"]
     clients = [service for service in services if service.role == "client"]
     if not nodes:
         source.fail(("services",), "the file has no node service.")
     _check_unique(source, nodes, "ID")
-    configs = {node.name: _config(source, node, NodeConfig.from_env) for node in nodes}
-    links = _links(source, services, configs)
-    has_changed = "first" in source.settings  # then PEERS are the members that it started with
+    configs = {node.name: _parse_config(source, node, NodeConfig.from_env) for node in nodes}
+    links = _check_links(source, services, configs)
+    has_changed = "first" in source.settings  # then PEERS lists the initial members
     for node in nodes:
         _check_peers(source, node, configs, links, has_changed=has_changed)
         _check_mounts(source, node, configs[node.name])
@@ -58,7 +62,7 @@ def check_services(source: Document, services: Sequence[Service]) -> None:
 
 
 def unknown_variables(service: Service) -> list[str]:
-    """The variables of a service that have no effect."""
+    """Return the variables of a service that have no effect."""
     if service.is_foreign:
         return []
     return [name for name in service.environment if name not in _VARIABLES[service.role]]
@@ -71,7 +75,9 @@ def _fail(source: Document, service: Service, variable: str, problem: str, hint:
 def _check_unique(source: Document, services: Sequence[Service], variable: str) -> None:
     seen: dict[str, Service] = {}
     for service in services:
-        value = str(service.id) if variable == "ID" else service.environment.get(variable) or str(service.id)
+        value = str(service.id)
+        if variable != "ID":
+            value = service.environment.get(variable) or value
         other = seen.setdefault(value, service)
         if other is not service:
             line = source.line(("services", other.name, "environment", variable))
@@ -79,7 +85,7 @@ def _check_unique(source: Document, services: Sequence[Service], variable: str) 
             _fail(source, service, variable, problem, f"Give each of them its own {variable}.")
 
 
-def _config(source: Document, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
+def _parse_config(source: Document, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
     try:
         return read(service.environment)
     except ConfigError as error:
@@ -87,17 +93,17 @@ def _config(source: Document, service: Service, read: Callable[[Mapping[str, str
         _fail(source, service, error.variable, problem, f"It must be {error.takes}.")
 
 
-def _links(source: Document, services: Sequence[Service], nodes: Mapping[str, NodeConfig]) -> Links:
-    """Where the links between the nodes begin; none where the nodes have their own.
+def _check_links(source: Document, services: Sequence[Service], nodes: Mapping[str, NodeConfig]) -> Links:
+    """Check the `links` service, and return the address of each link. Empty if the nodes connect directly.
 
-    Raises: ComposeFileError where they do not lead to the nodes.
+    Raises: ComposeFileError if the links do not lead to the nodes.
     """
     links = [service for service in services if service.role == "links"]
     if not links:
         return {}
     for other in links[1:]:
         source.fail(("services", other.name), f"{other.name}: {links[0].name} already links the nodes.", "Remove one of them.")
-    config = _config(source, links[0], LinksConfig.from_env)
+    config = _parse_config(source, links[0], LinksConfig.from_env)
     clients = {node.node: Address(name, node.client_address.port) for name, node in nodes.items()}
     peers = {node.node: Address(name, node.peer_address.port) for name, node in nodes.items()}
     for variable, declared, actual in (("NODES", config.nodes, clients), ("PEERS", config.peers, peers)):
@@ -109,14 +115,15 @@ def _links(source: Document, services: Sequence[Service], nodes: Mapping[str, No
 def _check_peers(
     source: Document, node: Service, configs: Mapping[str, NodeConfig], links: Links, *, has_changed: bool
 ) -> None:
-    """PEERS and the services must be the same list, unless the members have changed since the cluster started (rule 75)."""
+    """Check that PEERS lists exactly the node services, unless the members have changed since the start (invariant 75)."""
     config = configs[node.name]
     services = {other.node: name for name, other in configs.items()}
-    missing, left_out = sorted(config.peers.keys() - services.keys()), sorted(services.keys() - config.peers.keys())
-    if missing and not has_changed:
-        _fail(source, node, "PEERS", f"PEERS names node {missing[0]}, but no service has ID {missing[0]}")
-    if left_out and not has_changed:
-        _fail(source, node, "PEERS", f"PEERS lacks node {left_out[0]} ({services[left_out[0]]})")
+    without_service = sorted(config.peers.keys() - services.keys())
+    not_in_peers = sorted(services.keys() - config.peers.keys())
+    if without_service and not has_changed:
+        _fail(source, node, "PEERS", f"PEERS names node {without_service[0]}, but no service has ID {without_service[0]}")
+    if not_in_peers and not has_changed:
+        _fail(source, node, "PEERS", f"PEERS lacks node {not_in_peers[0]} ({services[not_in_peers[0]]})")
     for peer, address in sorted((peer, address) for peer, address in config.peers.items() if peer in services):
         actual = Address(services[peer], configs[services[peer]].peer_address.port)
         if address not in (actual, links.get((node.id, peer))):
@@ -135,7 +142,7 @@ def _check_mounts(source: Document, node: Service, config: NodeConfig) -> None:
 
 
 def _check_directories(source: Document, nodes: Sequence[Service], configs: Mapping[str, NodeConfig]) -> None:
-    """All nodes write into one shared directory, or each into its own; and each has a data directory to itself."""
+    """Check that the nodes have one shared directory (with copies: one each), and a separate data directory each."""
     seen: dict[object, Service] = {}
     for node in nodes:
         has_copy = configs[node.name].has_copy
@@ -155,10 +162,10 @@ def _check_directories(source: Document, nodes: Sequence[Service], configs: Mapp
 
 
 def _check_client(source: Document, client: Service, configs: Mapping[str, NodeConfig], *, has_changed: bool) -> None:
-    for node, address in _config(source, client, LoadConfig.from_env).nodes:
+    for node, address in _parse_config(source, client, LoadConfig.from_env).nodes:
         config = configs.get(address.host)
         if config is None and has_changed:
-            continue  # a node that is no member any more: the client goes on to the next one
+            continue  # a former member: the client tries the next node
         if config is None or config.client_address.port != address.port or config.node != node:
             problem = f"NODES says that node {node} accepts clients at {address}, but no node does"
             _fail(source, client, "NODES", problem)

@@ -1,7 +1,7 @@
-"""The compose file, the single source of truth: `render` writes it from a `ClusterSpec`, `load` reads it, and those over it.
+"""The compose file, the single source of truth. `render` writes it from a `ClusterSpec`; `load` reads it with its overrides.
 
-The file works with docker-compose 1.29 and with compose v2, so it has no `version`, `name` or `start_interval`. Its first
-line says that votesync wrote it and contains a digest of the rest, which reveals later edits.
+The file works with docker-compose 1.29 and with compose v2, so it has no `version`, `name` or `start_interval`. Its first line
+says that votesync wrote it and contains a digest of the rest, which reveals later edits.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from votesync_cli.project.variables import Unset, substituted
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
 )
-_WRITTEN = re.compile(r"# Written by votesync, digest ([0-9a-f]{16})\b")
+_HEADER_PATTERN = re.compile(r"# Written by votesync, digest ([0-9a-f]{16})\b")
 
 _NAME_KEY = re.compile(r"""\bname["']?[ \t]*:""")
-_NAMED = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
+_NAME_LINE = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
 _SURROGATE_PAIR = re.compile(r"\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
 _TRUE = frozenset({"1", "t", "true", "y", "yes", "on"})
 
@@ -45,18 +45,18 @@ def _digest(body: str) -> str:
 
 
 def authorship(text: str) -> Authorship:
-    """Whether votesync wrote a compose file (ours), somebody edited it since (edited), or neither (foreign)."""
+    """Return whether votesync wrote a compose file (ours), somebody edited it since (edited), or neither (foreign)."""
     first, _, body = text.partition("\n")
-    match = _WRITTEN.match(first)
+    match = _HEADER_PATTERN.match(first)
     if match is None:
         return "foreign"
     return "ours" if match[1] == _digest(body) else "edited"
 
 
 def template_file(name: str = "compose.yml.j2") -> Path:
-    """The path of a template, in the installed package or at the root of a checkout.
+    """Return the path of a template, in the installed package or at the root of a checkout.
 
-    Raises: EnvironmentFault where neither has it.
+    Raises: EnvironmentFault if neither has it.
     """
     here = Path(__file__).resolve().parent.parent
     for directory in (here / "templates", here.parent / "templates"):
@@ -67,7 +67,7 @@ def template_file(name: str = "compose.yml.j2") -> Path:
 
 @cache
 def _renderer() -> Callable[..., str]:
-    """The template, compiled once: that takes longer than to fill it in, and programs start one `Cluster` after another."""
+    """Compile the template, once: compiling is slower than rendering, and programs start many clusters in a row."""
     import jinja2  # here, since only `generate` and `up` need it, and `--help` must be quick
 
     environment = jinja2.Environment(
@@ -77,15 +77,22 @@ def _renderer() -> Callable[..., str]:
 
 
 def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False) -> str:
-    """The text of the compose file for this cluster. If other machines can reach it, it does not let everybody read.
+    """Return the text of the compose file for this cluster.
 
-    `is_compacted`: its journals have lost their first rounds, whatever `spec` says now.
+    If other machines can reach the cluster (`is_exposed`), reads without a token are turned off. `is_compacted` says that the
+    journals have already deleted their first rounds, whatever `spec.keep` is now.
     """
-    is_guarded = is_compacted or spec.keep == "recent" or spec.generation > 0
-    settings = with_guard(spec.settings()) if is_guarded else spec.settings()
-    foreign = spec.is_foreign
-    environments = [(spec.foreign_environment if foreign else spec.node_environment)(node) for node in range(spec.nodes)]
-    own = ["ID", "PORT", "CLUSTER_PORT", *(["PEERS"] if foreign else []), *(["SHARED_DIR"] if spec.copies else [])]
+    settings = spec.settings()
+    if is_compacted or spec.keep == "recent" or spec.generation > 0:
+        settings = with_guard(settings)
+    per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
+    if spec.is_foreign:
+        environments = [spec.foreign_environment(node) for node in range(spec.nodes)]
+        per_node.append("PEERS")
+    else:
+        environments = [spec.node_environment(node) for node in range(spec.nodes)]
+    if spec.copies:
+        per_node.append("SHARED_DIR")
     if is_exposed:
         environments[0].pop("OPEN_READS", None)
     clients = range(spec.client_count)
@@ -93,12 +100,12 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         spec=spec,
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
-        settings={name: _escaped(value) for name, value in settings.items()},
-        node_command=[_escaped(word) for word in spec.node_command],
-        node_environment={name: value for name, value in environments[0].items() if name not in own},
+        settings={name: _escape_dollars(value) for name, value in settings.items()},
+        node_command=[_escape_dollars(word) for word in spec.node_command],
+        node_environment={name: value for name, value in environments[0].items() if name not in per_node},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
-        links=spec.links_environment() if foreign else None,
-        nodes=[(node_service(node), {name: env[name] for name in own}) for node, env in enumerate(environments)],
+        links=spec.links_environment() if spec.is_foreign else None,
+        nodes=[(node_service(node), {name: env[name] for name in per_node}) for node, env in enumerate(environments)],
         clients=[(client_service(client), node_service(client % spec.nodes), str(client)) for client in clients],
     )
     body = _SURROGATE_PAIR.sub(_escape_as_one_character, body)
@@ -111,22 +118,23 @@ def _escape_as_one_character(pair: re.Match[str]) -> str:
     return f"\\U{ord(character):08x}"
 
 
-def _escaped(value: object) -> object:
-    """A text with `$` as compose wants it."""
+def _escape_dollars(value: object) -> object:
+    """Escape `$` in a string, which compose would read as the start of a variable."""
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
 def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
-    """Read a project's compose files. `project` is its name if it was given one; `text` is what the first file will say.
+    """Read a project's compose files. `project` overrides its name; `text` is used in place of the main file's content.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
     texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
-    name = _name(sources, project, texts)
+    name = _resolve_name(sources, project, texts)
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
     try:
-        source = Document(*zip((path.name for path in sources.files), texts, strict=True), environment=environment)
-        return _guarded(_project(source, sources, name, environment))
+        files = zip((path.name for path in sources.files), texts, strict=True)
+        source = Document(*files, environment=environment)
+        return _disable_faults_if_exposed(_build_project(source, sources, name, environment))
     except ComposeFileError as error:
         if error.hint == MEND and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
@@ -134,31 +142,31 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
 
 
 def name_in(sources: ComposeSources, project: str | None = None) -> str:
-    """The name of a project by compose's rules, whether it has files or not; those that are damaged do not count.
+    """Return the project's name by compose's rules. Missing and invalid files are ignored.
 
     Raises: UsageError.
     """
     try:
-        return _name(sources, project, [read_text(path) for path in sources.files if path.exists()])
+        return _resolve_name(sources, project, [read_text(path) for path in sources.files if path.exists()])
     except (ComposeFileError, EnvironmentFault):
-        return _name(sources, project, ())
+        return _resolve_name(sources, project, ())
 
 
-def _name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
+def _resolve_name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
     written = ""
     for text in texts:
-        written = _written_name(text, sources) or written
+        written = _name_in_text(text, sources) or written
     return project_name(project, sources.environment, written or sources.directory.name)
 
 
-def _written_name(text: str, sources: ComposeSources) -> str:
+def _name_in_text(text: str, sources: ComposeSources) -> str:
     """Return the `name` in a compose file, or "". In a damaged file its line is searched, so that `down` finds the project."""
     if not _NAME_KEY.search(text):
         return ""
     try:
         name = Document((sources.main.name, text)).data.get("name")
     except ComposeFileError:
-        line = _NAMED.search(text)
+        line = _NAME_LINE.search(text)
         name = Document((sources.main.name, line[0])).data.get("name") if line else None
     try:
         return substituted(str(name or ""), sources.environment.get)
@@ -167,7 +175,7 @@ def _written_name(text: str, sources: ComposeSources) -> str:
 
 
 def read_text(path: Path) -> str:
-    """The text of the file.
+    """Read a compose file, which may be UTF-8 or UTF-16.
 
     Raises: UsageError, EnvironmentFault, ComposeFileError.
     """
@@ -189,7 +197,7 @@ def read_text(path: Path) -> str:
         ) from None
 
 
-def _project(source: Document, sources: ComposeSources, name: str, environment: Mapping[str, str]) -> ComposeProject:
+def _build_project(source: Document, sources: ComposeSources, name: str, environment: Mapping[str, str]) -> ComposeProject:
     if "include" in source.data:
         source.fail(("include",), "votesync does not read `include`.", FLATTEN)
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
@@ -211,10 +219,12 @@ def _project(source: Document, sources: ComposeSources, name: str, environment: 
     )
 
 
-def _guarded(project: ComposeProject) -> ComposeProject:
-    """Turn fault injection off in a cluster that strangers can use, unless it was asked for."""
+def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:
+    """Turn fault injection off if other machines can connect without TLS, unless it was explicitly enabled."""
+    if project.exposed is None or project.is_secured or project.settings.get("faults") is True:
+        return project
     services = tuple(map(_without_faults, project.services))
-    if project.exposed is None or project.is_secured or project.settings.get("faults") is True or services == project.services:
+    if services == project.services:
         return project
     note = f"Fault injection is off because other machines can reach {project.exposed.name}."
     return replace(project, services=services, notes=(*project.notes, note))
@@ -226,24 +236,28 @@ def _without_faults(service: Service) -> Service:
 
 def _notes_on_services(source: Document, services: Iterable[Service]) -> Iterator[str]:
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
-    concerned: dict[tuple[str, int, str], list[str]] = {}
+    services_by_note: dict[tuple[str, int, str], list[str]] = {}
     for service in services:
         notes = list(notes_on_service(source.data["services"][service.name], service))
         notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
         for path, note in notes:
             file, line = source.place(("services", service.name, *path))
-            concerned.setdefault((file, line, note), []).append(service.name)
-    for (file, line, note), names in concerned.items():
-        others = f" and {len(set(names)) - 1} more" if len(set(names)) > 1 else ""
+            services_by_note.setdefault((file, line, note), []).append(service.name)
+    for (file, line, note), names in services_by_note.items():
+        other_count = len(set(names)) - 1
+        others = f" and {other_count} more" if other_count else ""
         yield f"{file}:{line}: {names[0]}{others}: {note}"
 
 
 def _notes_on_file(source: Document, name: str) -> Iterator[str]:
     """Yield a note for each top-level key that votesync ignores, and for each variable that is not set."""
-    network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
+    default_network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
     for key, value in source.data.items():
-        if key not in {"services", "version", "name"} and not key.startswith("x-") and (key, value) != ("networks", network):
-            file, line = source.place((key,))
-            yield f"{file}:{line}: votesync ignores `{key}`."
+        if key in {"services", "version", "name"} or key.startswith("x-"):
+            continue
+        if key == "networks" and value == default_network:
+            continue
+        file, line = source.place((key,))
+        yield f"{file}:{line}: votesync ignores `{key}`."
     for variable, (file, line) in source.unset_variables.items():
         yield f"{file}:{line}: the variable {variable} is not set, so it is empty."

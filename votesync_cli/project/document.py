@@ -1,4 +1,4 @@
-"""Compose files as data that remembers its lines, so that every complaint names `file:line`.
+"""Parses compose files into data that keeps its line numbers, so that every error can name `file:line`.
 
 Scalars, variables and further files are read as docker compose reads them. Unlike in plain YAML, a key given twice is an error.
 """
@@ -22,28 +22,30 @@ MEND = "Fix that line, or recreate the file with `votesync generate --force`."
 FLATTEN = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
-_TAGS = {"!reset": True, "!override": False}
-_STANDARD = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
-_BINARY = "tag:yaml.org,2002:binary"
+_IS_RESET_BY_TAG = {"!reset": True, "!override": False}
+_STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
+_BINARY_TAG = "tag:yaml.org,2002:binary"
 
 
 class Document:
-    """The `data` of compose files (name, text), each over those before it. Without an `environment`, variables stay as written.
+    """The merged `data` of compose files, given as (name, text). Later files override earlier ones.
+
+    Without an `environment`, variables are not substituted.
 
     Raises: ComposeFileError.
     """
 
     def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
-        self._parts: list[_Part] = []
+        self._parts: list[_YamlDocument] = []
         raw = None
         for name, text in files:
-            for part in _read_parts(name, text, environment):
+            for part in _read_documents(name, text, environment):
                 self._parts.append(part)
                 try:
                     raw = merged(raw, part.data)
                 except Conflict as conflict:
-                    self.fail(conflict.path, f"`{conflict}` is of another kind than in {self._parts[0].name}.")
-            if not self._parts:  # only the files over the first may be empty
+                    self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
+            if not self._parts:  # only override files may be empty
                 raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, MEND)
         self.data: dict[str, Any] = settled(raw)
 
@@ -59,22 +61,24 @@ class Document:
         return without_guard(settings) if isinstance(settings, dict) else {}
 
     def place(self, path: Path) -> tuple[str, int]:
-        """The file and the line of what stands at `path`, or of the innermost thing around it that exists."""
+        """Return the file and line of the value at `path`, or of its nearest ancestor that exists."""
         candidates = [(*part.find(path), part.name) for part in self._parts]
-        deepest = max(depth for depth, _, _ in candidates)
-        _, line, name = [item for item in candidates if item[0] == deepest][-1 if deepest == len(path) else 0]
-        return name, line
+        max_depth = max(depth for depth, _, _ in candidates)
+        locations = [(name, line) for depth, line, name in candidates if depth == max_depth]
+        if max_depth == len(path):
+            return locations[-1]  # the value exists, and the last file's overrides the others
+        return locations[0]
 
     def line(self, path: Path) -> int:
-        """The line alone."""
+        """Return the line of the value at `path`."""
         return self.place(path)[1]
 
     def fail(self, path: Path, problem: str, hint: str = MEND) -> NoReturn:
-        """Raise ComposeFileError for what stands at `path`."""
+        """Raise ComposeFileError for the value at `path`."""
         raise ComposeFileError(*self.place(path), problem, hint)
 
 
-def _read_parts(name: str, text: str, environment: Mapping[str, str] | None) -> list[_Part]:
+def _read_documents(name: str, text: str, environment: Mapping[str, str] | None) -> list[_YamlDocument]:
     """Return the documents of a file, without those that are empty or have only comments."""
     try:
         roots = parse_documents(text)
@@ -84,14 +88,14 @@ def _read_parts(name: str, text: str, environment: Mapping[str, str] | None) -> 
     characters = 0
     for root in roots:
         if isinstance(root, yaml.MappingNode):
-            parts.append(_Part(root, name, environment, characters))
+            parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters
         elif root.value != "":
             raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, MEND)
     return parts
 
 
-class _Part:
+class _YamlDocument:
     """One YAML document of a file: its `data`, and the line of each value.
 
     `characters` counts the text in its values and in those of the file's earlier documents.
@@ -104,13 +108,15 @@ class _Part:
         self._root = root
         self._environment = environment
         self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
-        self.data: Any = self._value(root, ())
+        self.data: Any = self._convert(root, ())
 
     def find(self, path: Path) -> tuple[int, int]:
-        """How many steps of `path` exist, and the line of the last one."""
-        node, line, depth = self._root, 1, 0
+        """Return how many steps of `path` exist, and the line of the last one."""
+        node = self._root
+        line = 1
+        depth = 0
         for step in path:
-            entry = self._entry(node, step)
+            entry = self._child(node, step)
             if entry is None:
                 break
             line, node = entry
@@ -120,27 +126,30 @@ class _Part:
     def _fail(self, line: int, problem: str, hint: str = MEND) -> NoReturn:
         raise ComposeFileError(self.name, line, problem, hint)
 
-    def _value(self, node: yaml.Node, path: Path) -> Any:
-        """Return what a node says, with its variables replaced."""
+    def _convert(self, node: yaml.Node, path: Path) -> Any:
+        """Convert a YAML node to Python data, and substitute its variables."""
         value: Any
         if isinstance(node, yaml.MappingNode):
-            value = {key: self._value(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
+            value = {key: self._convert(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
             self.characters += sum(map(len, value))
         elif isinstance(node, yaml.SequenceNode):
-            value = [self._value(item, (*path, index)) for index, item in enumerate(node.value)]
+            value = [self._convert(item, (*path, index)) for index, item in enumerate(node.value)]
         else:
-            value = self._scalar(node, path)
+            value = self._convert_scalar(node, path)
             self.characters += max(len(node.value), len(str(value)))
         if self.characters > MAX_CHARACTERS:
             self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY)
-        return Tagged(value, _TAGS[node.tag]) if node.tag in _TAGS else value
+        if node.tag in _IS_RESET_BY_TAG:
+            return Tagged(value, _IS_RESET_BY_TAG[node.tag])
+        return value
 
-    def _scalar(self, node: yaml.Node, path: Path) -> Any:
-        if node.tag == _BINARY:
+    def _convert_scalar(self, node: yaml.Node, path: Path) -> Any:
+        if node.tag == _BINARY_TAG:
             self._fail(node.start_mark.line + 1, "votesync does not support the tag !!binary.", "Write the value as text.")
         if "\0" in node.value:
             self._fail(node.start_mark.line + 1, "the character '\\x00' is not allowed.")
-        value = plain(node.value) if node.tag == UNQUOTED or node.tag in _STANDARD else node.value
+        is_typed = node.tag == UNQUOTED or node.tag in _STANDARD_TAGS
+        value = plain(node.value) if is_typed else node.value
         if not isinstance(value, str) or self._environment is None or "$" not in value:
             return value
         try:
@@ -152,7 +161,10 @@ class _Part:
             self._fail(self.find(path)[1], f"{error}.", hint)
 
     def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:
-        """The line and the value of each key. What `<<` merges in stands before a mapping's own keys, which count more."""
+        """Return the line and the value of each key.
+
+        Keys merged in with `<<` come first; the mapping's own keys override them.
+        """
         if id(node) in self._keys:
             return self._keys[id(node)]
         inherited: dict[str, tuple[int, yaml.Node]] = {}
@@ -160,12 +172,15 @@ class _Part:
         for key, value in node.value:
             line = key.start_mark.line + 1
             if key.tag == UNQUOTED and key.value == "<<":
-                for source in reversed(value.value) if isinstance(value, yaml.SequenceNode) else (value,):
+                sources = value.value if isinstance(value, yaml.SequenceNode) else [value]
+                for source in reversed(sources):
                     if not isinstance(source, yaml.MappingNode):
                         self._fail(line, "`<<` takes a mapping.")
                     inherited |= self._entries(source)
                 continue
-            name = key.value if isinstance(key, yaml.ScalarNode) else self._fail(line, "a key must be a word.")
+            if not isinstance(key, yaml.ScalarNode):
+                self._fail(line, "a key must be a word.")
+            name = key.value
             if name.startswith(NO_BREAK_SPACE):
                 self._fail(line, "the line is indented with a no-break space (U+00A0).", USE_PLAIN_SPACES)
             if name in own:
@@ -174,11 +189,11 @@ class _Part:
         self._keys[id(node)] = inherited | own
         return self._keys[id(node)]
 
-    def _entry(self, node: yaml.Node | None, step: str | int) -> tuple[int, yaml.Node] | None:
+    def _child(self, node: yaml.Node | None, step: str | int) -> tuple[int, yaml.Node] | None:
         if isinstance(node, yaml.MappingNode):
             return self._entries(node).get(str(step))
         if isinstance(node, yaml.SequenceNode):
-            for place, item in enumerate(node.value):
-                if place == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
+            for index, item in enumerate(node.value):
+                if index == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
                     return item.start_mark.line + 1, item
         return None

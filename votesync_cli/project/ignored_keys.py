@@ -1,4 +1,4 @@
-"""Finds what a service of a compose file says and votesync does not act on, so that nothing is dropped without a note."""
+"""Finds the settings of a service that votesync ignores, so that each of them gets a warning."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from votesync_cli.project.merging import Path
 from votesync_cli.project.reader import SERVICE_KEYS, shell_operator
 from votesync_cli.project.services import LOG_DRIVER, Service
 
-# The keys that are read inside other keys. Those of a port that are left over only describe it.
+# The nested keys that votesync reads. For `ports`, keys that only describe a port are accepted too.
 _INNER_KEYS: Mapping[str, frozenset[str]] = {
     "build": frozenset({"context", "args", "dockerfile", "target", "network"}),
     "healthcheck": frozenset({"test", "disable", "interval", "timeout", "start_period", "retries"}),
@@ -54,8 +54,11 @@ def _ignored_inside(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
 
 def _ignored_mount_options(volumes: Any) -> Iterator[tuple[Path, str]]:
     for index, volume in enumerate(volumes):
+        if not isinstance(volume, str):
+            continue
         # The options follow the target, which is the only part that begins with a slash after a colon.
-        options = volume.rpartition(":/")[2].partition(":")[2] if isinstance(volume, str) else ""
+        target_and_options = volume.rpartition(":/")[2]
+        options = target_and_options.partition(":")[2]
         for option in options.split(","):
             if option not in {"", "ro", "rw"}:
                 yield ("volumes", index), f"votesync ignores the option `{option}` of a volume."

@@ -1,7 +1,7 @@
-"""Whether a project's shared file and journals belong together, and how they are moved aside or removed.
+"""Checks that a project's shared file and journals belong together, and moves them aside or removes them.
 
-Nodes refuse a shared file that is not theirs. Checking the same before anything starts gives one clear sentence instead of
-five logs. A fresh start deletes nothing: it moves files aside and says where to.
+Nodes refuse a shared file that is not theirs. The same check before the start gives one clear error instead of five logs. A
+fresh start deletes nothing: it moves files aside and says where they went.
 """
 
 from __future__ import annotations
@@ -19,44 +19,46 @@ from votesync_cli.project.project_files import HISTORY, MARKS, MEMBERS, make_dir
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject, Service
 
-REPLACED = b"replaced\n"  # in the mark of a journal that another one may replace (docs/decisions/0005)
-LOCK = "lock"  # in the data directory; a running node has it locked
+REPLACED = b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/decisions/0005)
+LOCK = "lock"  # in the data directory; a running node holds a lock on it
 
 
 def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = True) -> None:
-    """Check that the nodes can continue with the existing files; `up`: the cluster is running, so `down` has to come first.
+    """Check that the nodes can continue with the existing files.
 
-    Without `wait`, a minority may have lost their journals: the others can start, and `replace` needs them.
+    `is_running` adds `votesync down` to the hints. Without `wait`, a minority may have lost their journals, because `replace`
+    needs the other nodes to start.
 
-    Raises: CheckFailed if output.txt is not theirs, a journal is gone, or the journals are for another number of nodes.
+    Raises: CheckFailed if output.txt is not theirs, a journal is missing, or the journals are for another number of nodes.
     """
     if up and project.links is not None:
-        return  # what foreign nodes keep, and whether they can go on with it, is up to them
-    marks = _marked(project)
+        return  # custom nodes decide what they store, and whether they can continue with it
+    marked_nodes = _marked_nodes(project)
     output = project.output
     fresh = [node for node in project.nodes if _is_fresh(node)]
     down = "`votesync down`, then " if up else ""
-    if output.is_file() and output.stat().st_size > 0 and not marks and len(fresh) == len(project.nodes):
+    if output.is_file() and output.stat().st_size > 0 and not marked_nodes and len(fresh) == len(project.nodes):
         raise CheckFailed(
             f"{output} was not written by this cluster, or its journals were taken away.",
             f"Bring .votesync back (`git stash pop`, a backup). Or continue the file with `votesync recover`. Or run"
             f" {down}`votesync up --fresh`, which moves the file to output-<UTC time>.txt, or move it yourself.",
         )
-    gone = [node for node in fresh if f"node_{node.id}" in marks]
-    can_go_on = 2 * len(gone) < len(project.nodes) and project.links is None
-    if gone and (wait or not can_go_on):
-        replaced = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in gone)])
-        anew = f"run {down}`votesync up --fresh`, which moves the file aside."
-        remedy = f"put a new node in its place: {replaced}. To start over, {anew}"
+    without_journal = [node for node in fresh if f"node_{node.id}" in marked_nodes]
+    can_continue = 2 * len(without_journal) < len(project.nodes) and project.links is None
+    if without_journal and (wait or not can_continue):
+        start_over = f"run {down}`votesync up --fresh`, which moves the file aside."
         if project.links is not None:
-            remedy = anew
-        elif not can_go_on:
-            remedy = f"continue the file with what is left: `votesync recover`. To start over, {anew}"
+            remedy = start_over
+        elif can_continue:
+            commands = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in without_journal)])
+            remedy = f"put a new node in its place: {commands}. To start over, {start_over}"
+        else:
+            remedy = f"continue the file with what is left: `votesync recover`. To start over, {start_over}"
         raise CheckFailed(
-            f"The journal of {', '.join(node.name for node in gone)} is missing, but {output} was written with it.",
+            f"The journal of {', '.join(node.name for node in without_journal)} is missing, but {output} was written with it.",
             f"Restore it under .votesync/data, or {remedy}",
         )
-    members = _members(project)
+    members = _recorded_member_count(project)
     if members is not None and members != len(project.nodes) and len(fresh) < len(project.nodes) and not project.has_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
@@ -65,18 +67,21 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
 
 
 def check_majority(project: ComposeProject, running: Collection[str]) -> None:
-    """Check that a majority of the members will run, since nobody else can change the list of members.
+    """Check that a majority of the members will run, since only a majority can change the members.
 
-    `running` are the nodes that run now, also those that the compose file no longer has. Raises: CheckFailed.
+    `running` are the nodes that run now, including those that the compose file no longer has.
+
+    Raises: CheckFailed.
     """
     if not project.has_changed:
         return
     wanted = {node.name for node in project.nodes}
-    left = {path.parent.name for path in (project.state_dir / "data").glob("*/state")} - wanted
-    members, there = max(_members(project) or 0, len(wanted | left)), len(wanted | {*running})
-    if 2 * there <= members:
+    leaving = {path.parent.name for path in (project.state_dir / "data").glob("*/state")} - wanted
+    members = max(_recorded_member_count(project) or 0, len(wanted | leaving))
+    available = len(wanted | {*running})
+    if 2 * available <= members:
         raise CheckFailed(
-            f"The cluster has {members} nodes, and only a majority of them can change that: {there} are not enough.",
+            f"The cluster has {members} nodes, and only a majority of them can change that: {available} are not enough.",
             f"Run `votesync up --nodes {members}`, then `votesync up --nodes {len(wanted)}`. If the other nodes are gone for"
             " good, see `votesync recover`. Or start over: add --fresh.",
         )
@@ -91,13 +96,14 @@ def check_free(project: ComposeProject, running: Collection[str]) -> None:
     """
     if not any(node.name not in running and _is_locked(node.data_dir) for node in project.nodes):
         return
-    notes = (path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*"))
-    others = sorted(name for name in notes if name != project.name)
-    end = f"Run `votesync down -p {others[0]}` first" if others else "Stop it first"
-    raise CheckFailed(
-        f"Another cluster{f' ({others[0]})' if others else ''} is using the journals in this directory.",
-        f"{end}, or use another directory.",
-    )
+    engine_files = project.state_dir.glob("engine-*")
+    others = sorted({path.name.removeprefix("engine-") for path in engine_files} - {project.name})
+    if others:
+        raise CheckFailed(
+            f"Another cluster ({others[0]}) is using the journals in this directory.",
+            f"Run `votesync down -p {others[0]}` first, or use another directory.",
+        )
+    raise CheckFailed("Another cluster is using the journals in this directory.", "Stop it first, or use another directory.")
 
 
 def note_members(project: ComposeProject) -> None:
@@ -105,82 +111,90 @@ def note_members(project: ComposeProject) -> None:
 
     Raises: EnvironmentFault.
     """
-    now, first = len(project.nodes), project.settings.get("first")
-    counts = [now, first if isinstance(first, int) else now]
-    if _noted(project.state_dir) != counts:
-        write_file(project.state_dir / "data" / MEMBERS, f"{counts[0]} {counts[1]}\n")
+    current = len(project.nodes)
+    initial = project.settings.get("first")
+    if not isinstance(initial, int):
+        initial = current
+    if _read_member_counts(project.state_dir) != [current, initial]:
+        write_file(project.state_dir / "data" / MEMBERS, f"{current} {initial}\n")
 
 
 def forget_members(project: ComposeProject) -> None:
-    """Where no node has a journal, the next cluster may have any number of nodes."""
+    """Delete the recorded number of nodes if no node has a journal, so that the next cluster may have any size."""
     if project.nodes and all(map(_is_fresh, project.nodes)):
         with contextlib.suppress(OSError):
             (project.state_dir / "data" / MEMBERS).unlink()
 
 
 def started_with(state_dir: Path) -> int | None:
-    """With how many nodes the cluster started that the journals belong to; None if there was none."""
-    return next(reversed(_noted(state_dir)), None)
+    """Return how many nodes the cluster of these journals started with, or None if there was no cluster."""
+    counts = _read_member_counts(state_dir)
+    return counts[-1] if counts else None
 
 
 def is_compacted(state_dir: Path) -> bool:
-    """Whether a journal of the project has deleted its first rounds."""
+    """Return whether a journal of the project has deleted its first rounds."""
     return any(state_dir.glob(f"data/*/{JOURNAL_DIR}/*.base"))
 
 
 def frozen_outputs(project: ComposeProject) -> list[Path]:
     """Return the files that no node writes since the cluster has switched between one shared file and copies."""
     shared = project.shared_dir
-    left = [shared / OUTPUT] if project.has_copies else sorted(shared.glob(f"node_*/{OUTPUT}"))
-    return [path for path in left if path.is_file() and path not in project.outputs.values()]
+    copies = sorted(shared.glob(f"node_*/{OUTPUT}"))
+    candidates = [shared / OUTPUT] if project.has_copies else copies
+    return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
 
 
 def timestamp() -> str:
-    """Now, for the names of files that are moved aside."""
+    """Return the current UTC time, for the names of files that are moved aside."""
     return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
 
 
 def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
-    """Move the shared file, the histories, the marks and the journals aside; returns a sentence for each.
+    """Move the shared file, the histories, the marker files and the journals aside. Return a message for each move.
 
     Raises: EnvironmentFault.
     """
     notes = []
-    for old, new in _moves(project, stamp):
+    for old, new in _planned_moves(project, stamp):
         try:
             if old.is_file() or (old.is_dir() and any(old.iterdir())):
                 make_directory(new.parent)
                 old.rename(new)
-                notes.append(f"Moved {_short(old, project)} to {_short(new, project)}.")
+                notes.append(f"Moved {_display_path(old, project)} to {_display_path(new, project)}.")
         except OSError as error:
             raise EnvironmentFault(f"Cannot move {old} to {new}: {error.strerror}.", "Move it yourself.") from None
     return tuple(notes)
 
 
 def remove_journals(project: ComposeProject) -> list[str]:
-    """Remove the nodes' data directories, as far as they are inside the project's `.votesync`; returns their paths.
+    """Remove those data directories of nodes that are inside the project's `.votesync`. Return their paths.
 
     Raises: EnvironmentFault.
     """
-    inside = project.state_dir.resolve()
+    state_dir = project.state_dir.resolve()
     directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
-    removed = [path for path in directories if path.exists() and inside in path.resolve().parents]
-    for output in filter(Path.is_file, {project.output, *project.outputs.values()} if removed else ()):
-        with using(output):
-            platform.sync_path(output)  # nodes that were killed have not, and nothing could restore it any more
+    removed = [path for path in directories if path.exists() and state_dir in path.resolve().parents]
+    if removed:
+        # A killed node has not synced the file, and without the journals nothing could restore it.
+        for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
+            with using(output):
+                platform.sync_path(output)
     for path in removed:
         with using(path):
             shutil.rmtree(path)
     return list(map(str, removed))
 
 
-def _moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
-    shared, state = project.shared_dir, project.state_dir
-    # All that the cluster before has left, which may have had more nodes, or copies of the file where this one has none.
+def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
+    """Yield (source, target) for everything that a fresh start moves aside."""
+    shared = project.shared_dir
+    state = project.state_dir
+    # The previous cluster may have had more nodes, or copies of the file where this one has none.
     for output in sorted({shared / OUTPUT, *shared.glob(f"node_*/{OUTPUT}"), *project.outputs.values()}):
         yield output, output.with_name(f"output-{stamp}.txt")
     yield shared / HISTORY, shared / f"{HISTORY}-{stamp}"
-    yield _marks(project), state / f"old-{stamp}" / "marks"
+    yield _markers_dir(project), state / f"old-{stamp}" / "marks"
     yield state / "data" / MEMBERS, state / f"old-{stamp}" / MEMBERS
     yield RecoveryDir(project).path, state / f"old-{stamp}" / "recovery"
     for name, directory in _data_dirs(project).items():
@@ -188,67 +202,79 @@ def _moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
 
 
 def _data_dirs(project: ComposeProject) -> dict[str, Path]:
-    """The nodes' data directories, by service; also those of nodes that the compose file no longer has, if nobody uses them."""
-    directories = (project.state_dir / "data").glob("cluster_sync_*") if project.nodes else ()
-    left = {path.name: path for path in sorted(directories) if not _is_locked(path)}
-    return left | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
+    """Return the nodes' data directories by service, including unused ones of nodes that are no longer in the file."""
+    if not project.nodes:
+        return {}
+    directories = (project.state_dir / "data").glob("cluster_sync_*")
+    unused = {path.name: path for path in sorted(directories) if not _is_locked(path)}
+    return unused | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
 
 
-def _marks(project: ComposeProject) -> Path:
+def _markers_dir(project: ComposeProject) -> Path:
     return project.shared_dir / MARKS / project.cluster
 
 
-def _marked(project: ComposeProject) -> set[str]:
-    """The marks beside the shared file, such as `node_0`, without those of journals that another one may replace."""
+def _marked_nodes(project: ComposeProject) -> set[str]:
+    """Return the names of the marker files beside the shared file, such as `node_0`, except those of replaced journals."""
     names = set[str]()
-    for mark in _marks(project).glob("node_*[0-9]") if os.access(_marks(project), os.R_OK) else ():
+    directory = _markers_dir(project)
+    if not os.access(directory, os.R_OK):
+        return names
+    for marker in directory.glob("node_*[0-9]"):
         with contextlib.suppress(OSError):
-            if mark.read_bytes() == REPLACED:
+            if marker.read_bytes() == REPLACED:
                 continue
-        names.add(mark.name)
+        names.add(marker.name)
     return names
 
 
 def retire(project: ComposeProject, name: str, node: int) -> None:
-    """Move the journal of a node that is no member any more aside: whoever comes to its place starts with an empty one.
+    """Move a former member's journal aside, so that the next node with its id starts with an empty one.
 
     Raises: EnvironmentFault.
     """
-    journal, old = project.state_dir / "data" / name, project.state_dir / f"old-{timestamp()}" / name
-    mark = _marks(project) / f"node_{node}"
+    journal = project.state_dir / "data" / name
+    old = project.state_dir / f"old-{timestamp()}" / name
+    marker = _markers_dir(project) / f"node_{node}"
     with using(journal):
         if journal.exists():
             make_directory(old.parent)
             journal.rename(old)
-    write_file(mark, REPLACED.decode())
+    write_file(marker, REPLACED.decode())
 
 
 def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> None:
-    """Let the marks name the journals of a recovered cluster, so that no old member starts on this file again (rule 111).
+    """Write the ids of the recovered journals to the marker files, so that no old member starts on this file again.
 
-    `identities` are hexadecimal, by service. Raises: EnvironmentFault.
+    That is invariant 111. `identities` are hexadecimal, by service.
+
+    Raises: EnvironmentFault.
     """
-    marks = {name: REPLACED.decode() for name in _marked(project)}
+    markers = {name: REPLACED.decode() for name in _marked_nodes(project)}
     for node in project.nodes:
         if node.name in identities:
-            marks[f"node_{node.id}"] = f"{identities[node.name]}\n"
-    for name, text in marks.items():
-        write_file(_marks(project) / name, text)
+            markers[f"node_{node.id}"] = f"{identities[node.name]}\n"
+    for name, text in markers.items():
+        write_file(_markers_dir(project) / name, text)
 
 
 def _is_fresh(node: Service) -> bool:
-    """Whether a node has never used its data directory; if that cannot be read, it counts as used."""
+    """Return whether a node has never used its data directory. An unreadable directory counts as used."""
+    if node.data_dir is None:
+        return True
     try:
-        names = os.listdir(node.data_dir) if node.data_dir is not None else []
-        return not (names if node.is_foreign else {"state", "journal"}.intersection(names))
+        names = os.listdir(node.data_dir)
     except FileNotFoundError:
         return True
     except OSError:
         return False
+    if node.is_foreign:
+        return not names
+    return "state" not in names and "journal" not in names
 
 
 def _is_locked(directory: Path | None) -> bool:
-    """Whether a running node uses this data directory."""
+    """Return whether a running node uses this data directory."""
     if directory is None:
         return False
     with contextlib.suppress(FileNotFoundError, PermissionError), (directory / LOCK).open("rb") as lock:
@@ -256,23 +282,29 @@ def _is_locked(directory: Path | None) -> bool:
     return False
 
 
-def _members(project: ComposeProject) -> int | None:
-    return next(iter(_noted(project.state_dir)), None)
+def _recorded_member_count(project: ComposeProject) -> int | None:
+    counts = _read_member_counts(project.state_dir)
+    return counts[0] if counts else None
 
 
-def _noted(state_dir: Path) -> list[int]:
-    """What `note_members` has recorded."""
+def _read_member_counts(state_dir: Path) -> list[int]:
+    """Return the current and the initial number of nodes, as `record_member_count` wrote them."""
     try:
         return [int(word) for word in (state_dir / "data" / MEMBERS).read_text(encoding="ascii").split()]
     except (OSError, ValueError):
         return []
 
 
-def _short(path: Path, project: ComposeProject) -> str:
-    return str(path.relative_to(project.directory)) if path.is_relative_to(project.directory) else str(path)
+def _display_path(path: Path, project: ComposeProject) -> str:
+    if path.is_relative_to(project.directory):
+        return str(path.relative_to(project.directory))
+    return str(path)
 
 
 def forget_marks(project: ComposeProject) -> None:
-    """Without journals and without a shared file to protect, the marks would only prevent a new start."""
+    """After the journals were removed, delete the marker files unless there is a shared file for them to protect.
+
+    They would only prevent a new start.
+    """
     if project.services and not (project.output.exists() and project.output.stat().st_size):
-        shutil.rmtree(_marks(project), ignore_errors=True)
+        shutil.rmtree(_markers_dir(project), ignore_errors=True)

@@ -1,10 +1,10 @@
-"""Limits on compose files and files of variables, so that a few lines cannot expand to gigabytes.
+"""Limits on compose files and env files, so that a few lines cannot expand to gigabytes.
 
 The largest file that votesync generates uses less than a fifth of each. docs/COMPOSE.md lists them.
 """
 
 MAX_FILE_BYTES = 2 * 1024 * 1024
-MAX_VALUES = 100_000  # keys and values in one file, where an alias counts as all that it stands for
+MAX_VALUES = 100_000  # keys and values in one file, where an alias counts as everything that it expands to
 MAX_DEPTH = 50  # of lists and mappings, and of variables in the defaults of variables
 MAX_CHARACTERS = 8 * 1024 * 1024  # in all values of one file, after aliases and variables were replaced
 MAX_PORTS = 1000  # of one service, after ranges were expanded

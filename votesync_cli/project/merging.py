@@ -1,22 +1,25 @@
-"""How docker compose puts a file over another: mappings are united, lists are joined, all else is replaced, with exceptions."""
+"""Merges an override file into a compose file as docker compose does.
+
+Mappings are merged, lists are concatenated, and other values are replaced. The exceptions are listed below.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-Path = tuple[str | int, ...]  # keys and list positions; in a list of NAME=value a name finds its entry
+Path = tuple[str | int, ...]  # keys and list indexes; in a list of NAME=value, the name selects an entry
 
 
 class Tagged(NamedTuple):
-    """A value with the tag `!reset` or `!override`: what earlier files say there does not count."""
+    """A value with the tag `!reset` or `!override`, which discards the value from earlier files."""
 
     value: Any
     is_reset: bool
 
 
 class Conflict(Exception):
-    """Two files say things of different kinds at `path`."""
+    """Two files have values of different types at `path`."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(".".join(map(str, path)))
@@ -24,79 +27,95 @@ class Conflict(Exception):
 
 
 def pairs(value: Any) -> Any:
-    """A list of NAME=value as a mapping; None where only the name is given."""
-    if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        return {name: rest if equals else None for name, equals, rest in (item.partition("=") for item in value)}
-    return value
+    """Convert a list of NAME=value to a mapping, with None for a bare name. Return any other value unchanged."""
+    if not _is_list_of_strings(value):
+        return value
+    mapping = {}
+    for item in value:
+        name, equals, text = item.partition("=")
+        mapping[name] = text if equals else None
+    return mapping
 
 
-def _listed(value: Any) -> Any:
+def _is_list_of_strings(value: Any) -> bool:
+    return isinstance(value, list) and all(isinstance(item, str) for item in value)
+
+
+def _as_list(value: Any) -> Any:
     return [value] if isinstance(value, str) else value
 
 
-def _depending(value: Any) -> Any:
-    return {name: {} for name in value} if isinstance(value, list) and all(isinstance(item, str) for item in value) else value
+def _as_mapping(value: Any) -> Any:
+    return {name: {} for name in value} if _is_list_of_strings(value) else value
 
 
-def _built(value: Any) -> Any:
+def _as_build_section(value: Any) -> Any:
     return {"context": value} if isinstance(value, str) else value
 
 
-def _has_other_driver(base: Any, over: Any) -> bool:
-    """Whether two `logging` sections name different drivers, so that the options of the first do not apply."""
-    if not isinstance(base, dict) or not isinstance(over, dict):
+def _has_other_driver(base: Any, override: Any) -> bool:
+    """Return whether two `logging` sections name different drivers, so that the options of the first do not apply."""
+    if not isinstance(base, dict) or not isinstance(override, dict):
         return False
-    return "driver" in base and "driver" in over and settled(base["driver"]) != settled(over["driver"])
+    return "driver" in base and "driver" in override and settled(base["driver"]) != settled(override["driver"])
 
 
-# Within a service: what always replaces the value before, and in which form the two are united that may have several.
-_REPLACED = frozenset({("command",), ("entrypoint",), ("healthcheck", "test")})
-_PAIRS: frozenset[Path] = frozenset(
+# Paths within a service: those whose value is always replaced, and those with several syntaxes, which are normalized first.
+_REPLACED_PATHS = frozenset({("command",), ("entrypoint",), ("healthcheck", "test")})
+_PAIR_PATHS: frozenset[Path] = frozenset(
     {("annotations",), ("environment",), ("labels",), ("sysctls",), ("build", "args"), ("build", "labels")}
 )
-_FORMS: Mapping[Path, Callable[[Any], Any]] = {
-    ("build",): _built,
-    ("depends_on",): _depending,
-    ("networks",): _depending,
-    **dict.fromkeys(_PAIRS, pairs),
-    **{(name,): _listed for name in ("dns", "dns_search", "env_file", "label_file", "tmpfs")},
+_NORMALIZERS: Mapping[Path, Callable[[Any], Any]] = {
+    ("build",): _as_build_section,
+    ("depends_on",): _as_mapping,
+    ("networks",): _as_mapping,
+    **dict.fromkeys(_PAIR_PATHS, pairs),
+    **{(name,): _as_list for name in ("dns", "dns_search", "env_file", "label_file", "tmpfs")},
 }
 
 
-def merged(base: Any, over: Any, path: Path = ()) -> Any:
-    """What `base` says with `over` on top.
+def merged(base: Any, override: Any, path: Path = ()) -> Any:
+    """Return `base` with `override` merged into it.
 
     Raises: Conflict.
     """
-    if isinstance(over, Tagged):
-        return over
+    if isinstance(override, Tagged):
+        return override
     if isinstance(base, Tagged):
-        return merged(base.value, over, path) if not base.is_reset else over
-    place = path[2:] if path[:1] == ("services",) else ()
-    if place in _REPLACED or place[:-1] in _PAIRS:  # among pairs, null replaces a value too
-        return over
-    if place == ("logging",) and _has_other_driver(base, over):
-        return over
-    if over is None:
+        return override if base.is_reset else merged(base.value, override, path)
+    service_path = path[2:] if path[:1] == ("services",) else ()
+    if service_path in _REPLACED_PATHS or service_path[:-1] in _PAIR_PATHS:  # among pairs, null replaces a value too
+        return override
+    if service_path == ("logging",) and _has_other_driver(base, override):
+        return override
+    if override is None:
         return base
-    form = _FORMS.get(place)
-    if form is not None:
-        base, over = form(base), form(over)
-    if isinstance(base, dict) and isinstance(over, dict):
-        return base | {key: merged(base[key], item, (*path, key)) if key in base else item for key, item in over.items()}
-    if isinstance(base, list) and isinstance(over, list):
-        return base + over
+    normalize = _NORMALIZERS.get(service_path)
+    if normalize is not None:
+        base = normalize(base)
+        override = normalize(override)
+    if isinstance(base, dict) and isinstance(override, dict):
+        result = dict(base)
+        for key, item in override.items():
+            result[key] = merged(base[key], item, (*path, key)) if key in base else item
+        return result
+    if isinstance(base, list) and isinstance(override, list):
+        return base + override
     if isinstance(base, dict | list):
         raise Conflict(path)
-    return over
+    return override
 
 
 def settled(value: Any) -> Any:
-    """The value without tags, and without what was reset."""
+    """Return the value without its tags, and without the parts that were reset."""
     if isinstance(value, Tagged):
         return settled(value.value)
     if isinstance(value, dict):
-        return {key: settled(item) for key, item in value.items() if not (isinstance(item, Tagged) and item.is_reset)}
+        return {key: settled(item) for key, item in value.items() if not _is_reset(item)}
     if isinstance(value, list):
-        return [settled(item) for item in value if not (isinstance(item, Tagged) and item.is_reset)]
+        return [settled(item) for item in value if not _is_reset(item)]
     return value
+
+
+def _is_reset(value: Any) -> bool:
+    return isinstance(value, Tagged) and value.is_reset

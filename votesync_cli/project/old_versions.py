@@ -21,4 +21,6 @@ def with_guard(settings: Mapping[str, Any]) -> dict[str, Any]:
 def without_guard(settings: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the settings as they were before `with_guard`."""
     writer = settings.get("writer")
-    return {**settings, "writer": writer.removesuffix(_REMARK)} if isinstance(writer, str) else settings
+    if not isinstance(writer, str):
+        return settings
+    return {**settings, "writer": writer.removesuffix(_REMARK)}

@@ -38,7 +38,7 @@ def _pair_ranges(targets: range, published: range, host: str) -> list[Port]:
         raise ValueError(_EXPECTED)
     if len(targets) > MAX_PORTS:
         raise ValueError(f"a range of at most {MAX_PORTS} ports")
-    if published == range(1):
+    if published == range(1):  # port 0: the engine chooses
         return [Port(target, 0, host) for target in targets]
     if len(targets) == len(published):
         return [Port(target, number, host) for target, number in zip(targets, published, strict=True)]

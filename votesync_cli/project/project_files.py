@@ -21,16 +21,17 @@ IGNORE = ".gitignore"
 
 
 def person() -> tuple[int, int]:
-    """The (uid, gid) of the user who runs this, before sudo."""
+    """Return the (uid, gid) of the invoking user: under sudo, of the user who called sudo."""
     if platform.is_root():
-        uid, gid = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
+        uid = os.environ.get("SUDO_UID", "")
+        gid = os.environ.get("SUDO_GID", "")
         if uid.isdigit():
             return int(uid), int(gid) if gid.isdigit() else int(uid)
     return platform.user()
 
 
 def user_of(service: Service) -> tuple[int, int] | None:
-    """The user that a service runs as; None unless this is root, who alone can start processes for others."""
+    """Return the (uid, gid) that a service runs as. None unless we are root, since only root can switch users."""
     uid, _, gid = service.user.partition(":")
     if not platform.is_root() or not uid.isdigit():
         return None
@@ -45,23 +46,26 @@ def give(path: Path, owner: tuple[int, int] | None = None) -> None:
 
 
 def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
-    """Make `path` and missing parents, for `owner` as in `give`. Existing directories stay as they are.
+    """Create `path` and missing parents, owned by `owner` (default: the invoking user). Existing ones are not changed.
 
     Raises: EnvironmentFault.
     """
     missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
     with using(path):
         path.mkdir(parents=True, exist_ok=True)
-        for made in missing:
-            give(made, owner)
+        for created in missing:
+            give(created, owner)
 
 
 def open_state_dir(directory: Path) -> str:
-    """Make a project's `.votesync` if there is none, and let git leave it alone: it has keys, and journals that nodes write.
+    """Create a project's `.votesync` if needed, with a .gitignore, because it holds keys and live journals.
 
-    Returns a note where git tracks it already, or "". Raises: EnvironmentFault.
+    Returns a warning if git already tracks files in it, else "".
+
+    Raises: EnvironmentFault.
     """
-    is_new, ignore = not directory.exists(), directory / IGNORE
+    is_new = not directory.exists()
+    ignore = directory / IGNORE
     make_directory(directory)
     if ignore.exists():
         return ""
@@ -70,25 +74,25 @@ def open_state_dir(directory: Path) -> str:
     if is_new or not output_of(["git", "ls-files", "--", "."], cwd=directory):
         return ""
     return (
-        f"Git tracks files in {directory.name}, which has journals and may have keys. Let it forget them, but not delete them:"
+        f"Git tracks files in {directory.name}, which has journals and may have keys. To untrack them without deleting them:"
         f" git rm -r -q --cached {directory.name}"
     )
 
 
 def from_here(path: Path) -> Path:
-    """A path relative to the current directory, if it is below that."""
+    """Return a path relative to the current directory if it is below it, else unchanged."""
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
 def unusable(path: Path, error: OSError) -> EnvironmentFault:
-    """The error for a file or directory that cannot be read or written."""
+    """Return the error for a file or directory that cannot be read or written."""
     hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
     return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
 
 
 @contextlib.contextmanager
 def using(path: Path) -> Iterator[None]:
-    """Raise that error in place of an OSError of the block."""
+    """Turn an OSError in the block into an EnvironmentFault that names `path`."""
     try:
         yield
     except OSError as error:
@@ -97,27 +101,27 @@ def using(path: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """A name to write a file under; when the block succeeds, that file replaces `path`, atomically and durably.
+    """Yield a temporary path to write to. If the block succeeds, that file replaces `path`, atomically and durably.
 
     Raises: EnvironmentFault.
     """
     make_directory(path.parent)
-    draft = path.with_name(f".{os.urandom(6).hex()}.new")
+    temporary = path.with_name(f".{os.urandom(6).hex()}.new")
     try:
         with using(path):
-            yield draft
-            give(draft)
-            platform.sync_path(draft)
-            draft.replace(path)
+            yield temporary
+            give(temporary)
+            platform.sync_path(temporary)
+            temporary.replace(path)
             with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
                 platform.sync_path(path.parent)
     finally:
         with contextlib.suppress(OSError):
-            draft.unlink()
+            temporary.unlink()
 
 
 def starts_with(path: Path, beginning: Path) -> bool:
-    """Whether the content of one file is the beginning of another, or all of it.
+    """Return whether the file `path` starts with the whole content of the file `beginning`.
 
     Raises: OSError.
     """
@@ -137,56 +141,59 @@ def write_file(path: Path, text: str) -> None:
 
 
 def write_parts(path: Path, parts: Iterable[str]) -> None:
-    """Write a file atomically from pieces of text, as they come. Raises: EnvironmentFault."""
-    with replacing(path) as draft, draft.open("w", encoding="utf-8", newline="\n") as file:
+    """Write a file atomically from chunks of text.
+
+    Raises: EnvironmentFault.
+    """
+    with replacing(path) as temporary, temporary.open("w", encoding="utf-8", newline="\n") as file:
         file.writelines(parts)
 
 
 @contextlib.contextmanager
 def locked(path: Path, wait: float, busy: str) -> Iterator[None]:
-    """Hold the lock file `path` while the block runs; `busy` is the error for anybody else who wants it.
+    """Hold the lock file `path` during the block. `busy_message` begins the error if another process holds it.
 
     No child inherits the lock, so it is released when this process ends, however it ends. If the lock file is removed while we
     wait for it, the new one counts.
 
-    Raises: EnvironmentFault where it is still taken after `wait` seconds; it names the holder's pid.
+    Raises: EnvironmentFault if it is still taken after `wait` seconds; it names the holder's pid.
     """
     deadline = time.monotonic() + wait
     while True:
         with using(path.parent):
-            handle = _open_lock(path)
+            fd = _open_lock(path)
         try:
-            if _take_lock(handle, path):
+            if _take_lock(fd, path):
                 yield
                 return
-            holder = platform.read_at(handle, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            holder = platform.read_at(fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
         finally:
-            os.close(handle)
+            os.close(fd)
         if time.monotonic() >= deadline:
             raise EnvironmentFault(f"{busy} (process {holder}).", "Wait until it has finished, or stop it with Ctrl-C.")
         time.sleep(0.02)
 
 
 def _open_lock(path: Path) -> int:
-    """A lock file; one that `sudo` left to root can still be read, and to lock it takes no more.
+    """Open a lock file. If `sudo` left it owned by root, open it read-only, which is enough to lock it.
 
     Raises: OSError.
     """
     try:
-        handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+        fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
     except PermissionError:
         return os.open(path, os.O_RDONLY)
     give(path)
-    return handle
+    return fd
 
 
-def _take_lock(handle: int, path: Path) -> bool:
+def _take_lock(fd: int, path: Path) -> bool:
     try:
-        if not platform.lock(handle) or not os.path.samestat(os.fstat(handle), path.stat()):
+        if not platform.lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
             return False
     except FileNotFoundError:
         return False
-    with contextlib.suppress(OSError):  # a full disk: then nobody knows who holds it
-        os.truncate(handle, 0)
-        platform.write_at(handle, b"%d\n" % os.getpid(), 0)
+    with contextlib.suppress(OSError):  # a full disk: then the holder's pid is unknown
+        os.truncate(fd, 0)
+        platform.write_at(fd, b"%d\n" % os.getpid(), 0)
     return True

@@ -18,11 +18,11 @@ _GENERATION = "generation"
 
 
 class RecoveryDir:
-    """`.votesync/recovery`, where the new cluster is prepared before anything of the old one is touched."""
+    """`.votesync/recovery`, where the new cluster is prepared before any file of the old one is changed."""
 
     def __init__(self, project: ComposeProject) -> None:
         self.path = project.state_dir / "recovery"
-        self.plan = self.path / "plan.json"  # exists from the moment that all is prepared until all is in place
+        self.plan = self.path / "plan.json"  # exists from the end of the preparation until all files are installed
         self.output = self.path / OUTPUT
         self.histories = self.path / "history"
         self.uploads = self.path / "upload"  # the data directories that `up` still has to send to other hosts
@@ -42,7 +42,7 @@ def noted_generation(state_dir: Path) -> int:
 
 
 def current_generation(project: ComposeProject) -> int:
-    """Return the generation of the project's journals. The compose file may be older than the note, or the note lost."""
+    """Return the generation of the project's journals. The compose file may be outdated, or the record lost."""
     return max([noted_generation(project.state_dir), *map(generation_of, project.nodes)])
 
 
@@ -55,7 +55,7 @@ def note_generation(project: ComposeProject, generation: int) -> None:
 
 
 def generation_hint(project: ComposeProject) -> str:
-    """Say what to add to a compose file that votesync does not rewrite; empty if it names the right generation."""
+    """Return what to add to a compose file that votesync does not rewrite. Empty if its generation is correct."""
     generation = current_generation(project)
     if all(generation_of(node) == generation for node in project.nodes if not node.is_foreign):
         return ""
@@ -81,7 +81,7 @@ def read_records(history: Path) -> list[dict[str, Any]]:
 
 
 def add_record(history: Path, record: Mapping[str, Any]) -> None:
-    """Record a recovery, once.
+    """Record a recovery, in place of any earlier record of the same generation.
 
     Raises: EnvironmentFault.
     """
@@ -90,7 +90,7 @@ def add_record(history: Path, record: Mapping[str, Any]) -> None:
 
 
 def recovery_notes(history: Path) -> list[str]:
-    """Return what a verdict has to say about each recovery: the promises do not hold across it."""
+    """Return a note for the verdict about each recovery, since the guarantees do not hold across one."""
     notes = []
     for record in read_records(history):
         match record:

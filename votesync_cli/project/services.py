@@ -60,7 +60,7 @@ class Port:
 class Healthcheck:
     """How to check whether a service is healthy; `test` is the command without compose's leading `CMD`.
 
-    What is empty or 0 is taken from the image.
+    A field that is empty or 0 is taken from the image.
     """
 
     test: tuple[str, ...]
@@ -72,7 +72,7 @@ class Healthcheck:
 
 @dataclass(frozen=True, slots=True)
 class Build:
-    """How to build an image. `stage` is compose's `target`; empty texts stand for the defaults."""
+    """How to build an image. `stage` is compose's `target`; empty strings stand for the defaults."""
 
     context: Path
     args: Mapping[str, str] = field(default_factory=dict)
@@ -122,12 +122,12 @@ class Service:
 
     @property
     def title(self) -> str:
-        """How messages name it: `node 4`. Its service is `cluster_sync_5`, which only the engine and `ps` have to say."""
+        """The name in messages, such as `node 4`. Only the engine and `ps` use the service name, `cluster_sync_5`."""
         return self.name if self.role == "links" else f"{self.role} {self.id}"
 
     @property
     def is_foreign(self) -> bool:
-        """Whether it is a node that is not votesync's own program."""
+        """Whether it is a custom node, which runs a program other than votesync's."""
         return self.role == "node" and "node_runtime" not in self.command
 
     @property
@@ -137,21 +137,24 @@ class Service:
 
     @property
     def config_hash(self) -> str:
-        """Identifies the configuration, without `depends_on`: a service with another hash has to be recreated.
+        """A hash of the configuration, without `depends_on`. A service whose hash changes has to be recreated.
 
-        A client that runs is not recreated because nodes come or go: `NODES` is what a new one starts with.
+        A client's `NODES` is left out too, so that a running client is not recreated when nodes are added or removed.
         """
         configuration = asdict(self, dict_factory=_without_empty_newer_fields)
         del configuration["depends_on"]
         if self.role == "client":
             configuration["environment"] = {name: value for name, value in self.environment.items() if name != "NODES"}
-        # A directory is the same by all its names.
-        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolved).encode()).hexdigest()
+        # Paths are resolved, so that a directory has the same hash through any symlink.
+        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolve_path).encode()).hexdigest()
 
     def host_path(self, target: str) -> Path | None:
-        """The directory of the host that this service sees at `target`; None if nothing is mounted there."""
-        best = max((mount for mount in self.volumes if _below(target, mount.target)), key=lambda m: len(m.target), default=None)
-        return best.source / target[len(best.target) :].lstrip("/") if best is not None else None
+        """Return the directory of the host that this service sees at `target`, or None if nothing is mounted there."""
+        mounts = [mount for mount in self.volumes if _is_within(target, mount.target)]
+        if not mounts:
+            return None
+        innermost = max(mounts, key=lambda mount: len(mount.target))
+        return innermost.source / target[len(innermost.target) :].lstrip("/")
 
     @property
     def shared_dir(self) -> Path | None:
@@ -161,15 +164,17 @@ class Service:
     @property
     def data_dir(self) -> Path | None:
         """Where a node's DATA_DIR is on the host; None for a client."""
-        return self.host_path(self.environment.get("DATA_DIR", "/data")) if self.role != "client" else None
+        if self.role == "client":
+            return None
+        return self.host_path(self.environment.get("DATA_DIR", "/data"))
 
 
 @dataclass(frozen=True, slots=True)
 class ComposeProject:
     """A valid compose file. Nodes come first, then clients, both in the order of their ids.
 
-    `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. What the
-    `overrides` say counts more than `file`. Paths are as docker compose has them: absolute, but links stay in them.
+    `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
+    `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     """
 
     name: str
@@ -183,7 +188,7 @@ class ComposeProject:
 
     @property
     def files(self) -> tuple[Path, ...]:
-        """The compose file, and those over it."""
+        """The compose file and its override files."""
         return self.file, *self.overrides
 
     @property
@@ -198,18 +203,20 @@ class ComposeProject:
 
     @property
     def links(self) -> Service | None:
-        """The service through which the nodes reach each other; None where they have links of their own, as votesync's do."""
+        """The proxy through which custom nodes reach each other. None for votesync's nodes, which connect directly."""
         return next((service for service in self.services if service.role == "links"), None)
 
     @property
     def vote_loggers(self) -> tuple[str, ...]:
-        """The services that log votes: the nodes, and the links, which log the faults of nodes that are not votesync's own."""
+        """The services that write vote logs: the nodes, and the `links` proxy, which logs the faults of custom nodes."""
         return tuple(service.name for service in (*self.nodes, self.links) if service is not None)
 
     @property
     def cluster(self) -> str:
-        """The cluster's name, which frames and journals contain; without a compose file, the project's."""
-        return self.nodes[0].environment.get("CLUSTER", "votesync") if self.nodes else self.name
+        """The cluster's name, as stored in frames and journals. Without a compose file, the project's name."""
+        if not self.nodes:
+            return self.name
+        return self.nodes[0].environment.get("CLUSTER", "votesync")
 
     @property
     def is_secured(self) -> bool:
@@ -219,11 +226,14 @@ class ComposeProject:
     @property
     def exposed(self) -> Service | None:
         """A service that other machines can reach, if there is one."""
-        return next((service for service in self.services for port in service.ports if not port.is_local), None)
+        for service in self.services:
+            if any(not port.is_local for port in service.ports):
+                return service
+        return None
 
     @property
     def warning(self) -> str:
-        """What to say of a cluster that strangers can use; empty if they cannot."""
+        """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
         if self.exposed is None or self.is_secured:
             return ""
         return f"INSECURE: anybody who reaches {self.exposed.name} can read and write, and nothing is encrypted (--insecure)."
@@ -245,7 +255,7 @@ class ComposeProject:
 
     @property
     def has_changed(self) -> bool:
-        """Whether the cluster has, or is to have, other members than it started with."""
+        """Whether the cluster's members differ, or are about to differ, from its initial members."""
         return "first" in self.settings
 
     @property
@@ -255,21 +265,21 @@ class ComposeProject:
 
     @property
     def shared_dir(self) -> Path:
-        """The directory on the host of what belongs to all: the histories, the marks, and the file or its copies."""
+        """The host directory with the histories, the marker files, and the shared file or its copies."""
         directory = self.nodes[0].shared_dir or self.directory / "shared_data"
         return directory.parent if self.has_copies else directory
 
     @property
     def outputs(self) -> Mapping[int, Path]:
-        """The copy of each node; without copies, the file that all share under the id of the first."""
+        """Each node's copy of the file, by node id. Without copies, the shared file under the id of the first node."""
         nodes = self.nodes if self.has_copies else self.nodes[:1]
         return {node.id: (node.shared_dir or self.shared_dir) / OUTPUT for node in nodes}
 
     @property
     def output(self) -> Path:
-        """The shared file, or the furthest copy as of now."""
+        """The shared file, or the copy that is currently the longest."""
         copies = list(self.outputs.values())
-        return max(copies, key=_size) if len(copies) > 1 else copies[0]
+        return max(copies, key=_file_size) if len(copies) > 1 else copies[0]
 
     @property
     def state_dir(self) -> Path:
@@ -277,17 +287,17 @@ class ComposeProject:
         return self.directory / ".votesync"
 
     def service(self, name: str) -> Service:
-        """The service called `name`.
+        """Return the service called `name`.
 
         Raises: UsageError.
         """
         for service in self.services:
             if service.name == name:
                 return service
-        raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_some(self.services)}.")
+        raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
     def find(self, text: str) -> Service:
-        """The service that somebody means by `text`: a node's id, or a service's name.
+        """Return the service that `text` names: a node id or a service name.
 
         Raises: UsageError.
         """
@@ -299,7 +309,7 @@ class ComposeProject:
         return self.service(text)
 
     def find_node(self, text: str) -> Service:
-        """The same, where a client cannot be meant.
+        """Return the node that `text` names: a node id or a service name.
 
         Raises: UsageError.
         """
@@ -318,21 +328,21 @@ def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]
     return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
 
 
-def _resolved(path: Path) -> str:
+def _resolve_path(path: Path) -> str:
     return str(path.resolve())
 
 
-def _size(path: Path) -> int:
+def _file_size(path: Path) -> int:
     try:
         return path.stat().st_size
     except OSError:
         return -1
 
 
-def _below(path: str, parent: str) -> bool:
+def _is_within(path: str, parent: str) -> bool:
     return path == parent or path.startswith(parent.rstrip("/") + "/")
 
 
-def _some(services: tuple[Service, ...]) -> str:
+def _abbreviate_names(services: tuple[Service, ...]) -> str:
     names = [service.name for service in services]
     return ", ".join(names if len(names) <= 12 else [*names[:5], "…", *names[-3:]])

@@ -1,11 +1,12 @@
-"""Which compose files a project has, and where their variables come from: found as docker compose finds them.
+"""Finds a project's compose files and the variables for them, as docker compose does.
 
-Except that the directories above are not searched, since `up` would change what is there.
+Unlike docker compose, it does not search parent directories, because `up` would change the files there.
 """
 
 from __future__ import annotations
 
 import codecs
+import contextlib
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,7 +16,7 @@ from votesync_cli.errors import ComposeFileError, EnvironmentFault
 from votesync_cli.project.limits import MAX_FILE_BYTES, SIMPLIFY
 from votesync_cli.project.variables import read_variables
 
-DEFAULT_FILE = "compose.yml"  # what votesync writes where there is none
+DEFAULT_FILE = "compose.yml"  # the file that votesync writes if there is none
 FILE_NAMES = ("compose.yaml", DEFAULT_FILE, "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = (
     "compose.override.yml",
@@ -28,9 +29,9 @@ UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 @dataclass(frozen=True, slots=True)
 class ComposeSources:
-    """The files of a project, each over those before it. The first is the one that votesync writes; it may not exist yet.
+    """The compose files of a project. Later files override earlier ones. votesync writes the first, which may not exist yet.
 
-    `environment` has the variables of this process and, behind them, those of `.env`. `note` says which file was passed over.
+    `environment` has the variables of `.env`, overridden by those of this process. `note` says which file was ignored.
     """
 
     files: tuple[Path, ...]
@@ -49,54 +50,55 @@ class ComposeSources:
 
 
 def find(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
-    """The files of the project in the current directory, or `file` alone if one is named.
+    """Return the files of the project in the current directory, or `file` alone if one is named.
 
-    Raises: ComposeFileError where `.env` is damaged, EnvironmentFault where it cannot be read.
+    Raises: ComposeFileError if `.env` is damaged, EnvironmentFault if it cannot be read.
     """
-    here, note = _here(environment), ""
-    files = [_absolute(here, str(file))] if file is not None else []
-    variables = _with_files({"PWD": str(here), **environment}, files[0].parent if files else here)
+    cwd = _current_directory(environment)
+    files = [_absolute(cwd, str(file))] if file is not None else []
+    variables = _add_env_files({"PWD": str(cwd), **environment}, files[0].parent if files else cwd)
     if not files and (named := variables.get("COMPOSE_FILE")):
         parts = named.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-        files = [_absolute(here, part) for part in parts if part] or [here / DEFAULT_FILE]
+        files = [_absolute(cwd, part) for part in parts if part] or [cwd / DEFAULT_FILE]
+    notes = []
     if not files:
-        there, over = ([here / name for name in names if (here / name).exists()] for names in (FILE_NAMES, OVERRIDES))
-        files = [*(there or [here / DEFAULT_FILE])[:1], *over[:1]]
-        note = " ".join(
-            f"{found[1].name} is ignored, because docker compose prefers {found[0].name}."
-            for found in (there, over)
-            if len(found) > 1
-        )
-    return ComposeSources(tuple(files), _with_files(variables, files[0].parent), note)
+        main_files = [cwd / name for name in FILE_NAMES if (cwd / name).exists()]
+        overrides = [cwd / name for name in OVERRIDES if (cwd / name).exists()]
+        main_file = main_files[0] if main_files else cwd / DEFAULT_FILE
+        files = [main_file, *overrides[:1]]
+        for found in (main_files, overrides):
+            if len(found) > 1:
+                notes.append(f"{found[1].name} is ignored, because docker compose prefers {found[0].name}.")
+    return ComposeSources(tuple(files), _add_env_files(variables, files[0].parent), " ".join(notes))
 
 
-def _here(environment: Mapping[str, str]) -> Path:
-    """The current directory by the name that the user knows it by, which may contain links."""
-    named = environment.get("PWD", "")
-    try:
-        return Path(os.path.normpath(named)) if os.path.isabs(named) and os.path.samefile(named, ".") else Path.cwd()
-    except OSError:
-        return Path.cwd()
+def _current_directory(environment: Mapping[str, str]) -> Path:
+    """Return the current directory as the shell names it, which may contain symlinks."""
+    pwd = environment.get("PWD", "")
+    with contextlib.suppress(OSError):
+        if os.path.isabs(pwd) and os.path.samefile(pwd, "."):
+            return Path(os.path.normpath(pwd))
+    return Path.cwd()
 
 
 def _absolute(directory: Path, text: str) -> Path:
     return Path(os.path.normpath(directory / text))
 
 
-def _with_files(environment: Mapping[str, str], directory: Path) -> dict[str, str]:
-    """The variables, and those that the project's `.env` adds; or the files in COMPOSE_ENV_FILES, if that is set."""
+def _add_env_files(environment: Mapping[str, str], directory: Path) -> dict[str, str]:
+    """Return the variables plus those from the project's `.env`, or from the files in COMPOSE_ENV_FILES if that is set."""
     named = [part for part in environment.get("COMPOSE_ENV_FILES", "").split(",") if part]
     if not named and environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in {"1", "t", "true"}:
         return dict(environment)
     variables: dict[str, str] = {}
-    for path in [_here(environment) / part for part in named] or [directory / ".env"]:
+    for path in [_current_directory(environment) / part for part in named] or [directory / ".env"]:
         if named or path.is_file():
             variables = variables_of(path, environment, variables)
     return variables | dict(environment)
 
 
 def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
-    """What a file of variables adds to those of the files `before` it; `environment` counts more in it.
+    """Read an env file, and return its variables on top of `earlier`. In substitutions, `environment` takes precedence.
 
     Raises: ComposeFileError, EnvironmentFault.
     """
@@ -112,7 +114,7 @@ def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str
 
 
 def read_bytes(path: Path) -> bytes:
-    """Return the content of a compose file or a file of variables.
+    """Return the content of a compose file or an env file.
 
     Raises: ComposeFileError if it is too large, OSError.
     """
@@ -124,5 +126,5 @@ def read_bytes(path: Path) -> bytes:
 
 
 def unify_line_ends(text: str) -> str:
-    """Return the text with the line ends of Linux."""
+    """Return the text with Unix line endings."""
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -9,6 +9,7 @@ import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
+from itertools import permutations
 from typing import Any, Literal
 
 from node_runtime.errors import ConfigError
@@ -18,13 +19,13 @@ from votesync_cli.errors import UsageError, check_range
 
 CLIENT_PORT = 5000
 PEER_PORT = 6000
-LINK_PORT = 7000  # plus 100 times the id of the node that speaks, plus the id of the one that listens
+LINK_PORT = 7000  # plus 100 times the id of the sending node, plus the id of the receiving node
 LOOPBACK = "127.0.0.1"
 TLS_DIR = "/tls"  # where services see their certificates
 LINKS = "links"  # the name of the service
 MOST_LINKED = 16  # nodes: each has a link to every other one
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
-WATCHED = 1.0  # messages per second and client that can be watched
+WATCHED = 1.0  # messages per second and client: slow enough to watch
 
 _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
@@ -33,23 +34,23 @@ _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 
 
 def node_service(node: int) -> str:
-    """The service name of a node id: 0 is `cluster_sync_1`."""
+    """Return the service name of a node id: 0 is `cluster_sync_1`."""
     return f"cluster_sync_{node + 1}"
 
 
 def client_service(client: int) -> str:
-    """The service name of a client id: 0 is `client_1`."""
+    """Return the service name of a client id: 0 is `client_1`."""
     return f"client_{client + 1}"
 
 
 def _option(default: object, usage: str, help: str) -> Any:
-    """A setting that is an option of `up` and `generate`. `usage` has its flags, and the name of its value."""
+    """Declare a setting that is an option of `up` and `generate`. `usage` has its flags and the name of its value."""
     return field(default=default, metadata={"usage": usage, "help": help})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSpec(Tunables):
-    """The settings of a cluster. Options, keywords of `Cluster` and `x-votesync` in the compose file all come from this table.
+    """The settings of a cluster. These fields define the options, the keywords of `Cluster`, and `x-votesync`.
 
     Raises: UsageError that names the option with an invalid value.
     """
@@ -94,7 +95,7 @@ class ClusterSpec(Tunables):
     )
     node_dir: str = "."
     probe: bool = True  # whether the links send requests to nodes of your own, to see if they are healthy
-    first: int | None = None  # how many nodes the cluster started with, if that was another number
+    first: int | None = None  # how many nodes the cluster started with, if that differs from `nodes`
     generation: int = 0  # how often `votesync recover` has rebuilt the cluster
     image: str = "votesync-node:latest"
     uid: int = 1000
@@ -125,8 +126,10 @@ class ClusterSpec(Tunables):
         try:
             NodeConfig.from_env(self.node_environment(0))
         except ConfigError as error:
-            takes = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
-            raise UsageError(f"{flag_of(error.variable)} cannot be {_shown(error.got)}.", f"It must be {takes}.") from None
+            expected = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
+            raise UsageError(
+                f"{flag_of(error.variable)} cannot be {_format_value(error.got)}.", f"It must be {expected}."
+            ) from None
         except KeyError:
             raise UsageError(f"--writer cannot be {self.writer!r}.", "It must be turns or winner.") from None
 
@@ -139,8 +142,8 @@ class ClusterSpec(Tunables):
             raise UsageError("--tls and --insecure contradict each other.", "Leave one of them out.")
         if self.is_secured and self.is_foreign:
             raise UsageError(
-                "Nodes that are not votesync's own speak no TLS.",
-                "Use --no-tls. To let other machines connect all the same, add --insecure.",
+                "Nodes of your own do not support TLS.",
+                "Use --no-tls. To let other machines connect anyway, add --insecure.",
             )
 
     @property
@@ -150,8 +153,10 @@ class ClusterSpec(Tunables):
 
     @property
     def takes_faults(self) -> bool:
-        """Whether faults can be injected: if nobody said so, unless other machines can connect without TLS."""
-        return self.is_secured or self._is_local if self.faults is None else self.faults
+        """Whether faults can be injected. By default they can, unless other machines can connect without TLS."""
+        if self.faults is not None:
+            return self.faults
+        return self.is_secured or self._is_local
 
     @property
     def _is_local(self) -> bool:
@@ -175,7 +180,12 @@ class ClusterSpec(Tunables):
         return WATCHED if self.rate is None else self.rate
 
     def node_environment(self, node: int) -> dict[str, str]:
-        """The environment of a node, as `NodeConfig.from_env` reads it."""
+        """Return the environment of a node, as `NodeConfig.from_env` reads it."""
+        tls_files = None
+        token_file = None
+        if self.is_secured:
+            tls_files = TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem")
+            token_file = f"{TLS_DIR}/token"
         config = NodeConfig(
             node=node,
             cluster=self.cluster,
@@ -189,37 +199,42 @@ class ClusterSpec(Tunables):
             tunables=self,
             keep=self.keep,
             generation=self.generation,
-            tls=TlsFiles(f"{TLS_DIR}/ca.pem", f"{TLS_DIR}/cert.pem", f"{TLS_DIR}/key.pem") if self.is_secured else None,
-            token_file=f"{TLS_DIR}/token" if self.is_secured else None,
+            tls=tls_files,
+            token_file=token_file,
             open_reads=self._is_local and not self.is_secured,
             has_copy=self.copies,
-            marks_dir="/shared/.votesync" if self.copies else None,  # a copy that is lost must not take them with it
+            marks_dir="/shared/.votesync" if self.copies else None,  # the markers must survive the loss of a copy
         )
         return {**config.to_env(), "ROUND_WINDOW_MS": f"{self.round_window_ms:g}"}
 
     def client_environment(self, client: int) -> dict[str, str]:
-        """The environment of a client."""
-        peers = {node: Address(node_service(node), CLIENT_PORT + node) for node in range(self.nodes)}
-        return {
+        """Return the environment of a client."""
+        nodes = {node: Address(node_service(node), CLIENT_PORT + node) for node in range(self.nodes)}
+        rate_variable = "WATCH_RATE" if self.rate is None else "RATE"
+        environment = {
             "ID": str(client),
             "CLUSTER": self.cluster,
-            "NODES": format_peers(peers),
+            "NODES": format_peers(nodes),
             "MESSAGES": str(self.messages),
-            "WATCH_RATE" if self.rate is None else "RATE": f"{self.pace:g}",
+            rate_variable: f"{self.pace:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
-            **({"NODE_PROTOCOL": "text"} if self.node_protocol == "text" else {}),
-            **({"TLS_CA": f"{TLS_DIR}/ca.pem", "CLIENT_TOKEN_FILE": f"{TLS_DIR}/token"} if self.is_secured else {}),
         }
+        if self.node_protocol == "text":
+            environment["NODE_PROTOCOL"] = "text"
+        if self.is_secured:
+            environment["TLS_CA"] = f"{TLS_DIR}/ca.pem"
+            environment["CLIENT_TOKEN_FILE"] = f"{TLS_DIR}/token"
+        return environment
 
     @property
     def is_foreign(self) -> bool:
-        """Whether the nodes are not votesync's own."""
+        """Whether the nodes are custom nodes, which run a program other than votesync's."""
         return self.node is not None or self.node_image is not None
 
     @property
     def node_command(self) -> list[str]:
-        """The command that starts a node which is not votesync's own; empty if its image knows.
+        """The command that starts a custom node. Empty if the image's default command is used.
 
         Raises: UsageError.
         """
@@ -229,36 +244,39 @@ class ClusterSpec(Tunables):
             raise UsageError(f"--node {self.node!r} is not a command: {error}.", "Check its quotes.") from None
 
     def foreign_environment(self, node: int) -> dict[str, str]:
-        """The environment of a node that is not votesync's own: it reaches the others through the links."""
-        own = self.node_environment(node)
-        shared = {name: own[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
+        """Return the environment of a custom node, which reaches the other nodes through the `links` proxy."""
+        builtin = self.node_environment(node)
+        shared = {name: builtin[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
         links = {target: address for (source, target), address in self.links().items() if source == node}
-        return shared | {"PEERS": format_peers(parse_peers("PEERS", own["PEERS"]) | links)}
+        return shared | {"PEERS": format_peers(parse_peers("PEERS", builtin["PEERS"]) | links)}
 
     def links(self) -> dict[tuple[int, int], Address]:
-        """Where the link from one node to another begins."""
-        ids = range(self.nodes)
-        return {(a, b): Address(LINKS, LINK_PORT + 100 * a + b) for a in ids for b in ids if a != b}
+        """Return the proxy's address for each ordered pair of nodes (source, target)."""
+        pairs = permutations(range(self.nodes), 2)
+        return {(source, target): Address(LINKS, LINK_PORT + 100 * source + target) for source, target in pairs}
 
     def links_environment(self) -> dict[str, str]:
-        """The environment of the links."""
-        return {
+        """Return the environment of the `links` proxy."""
+        environment = {
             "NODES": self.client_environment(0)["NODES"],
             "PEERS": self.node_environment(0)["PEERS"],
             "LINKS": format_links(self.links()),
             "DATA_DIR": "/data",
-            **({"FAULTS": "1"} if self.takes_faults else {}),
-            **({} if self.probe and self.node_protocol == "json" else {"PROBE": "0"}),
         }
+        if self.takes_faults:
+            environment["FAULTS"] = "1"
+        if not self.probe or self.node_protocol != "json":
+            environment["PROBE"] = "0"
+        return environment
 
     def settings(self) -> dict[str, Any]:
-        """The content of `x-votesync` in the compose file, which a later `up` starts from."""
+        """Return the content of `x-votesync` in the compose file, which a later `up` starts from."""
         always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.is_foreign else set())
         values = {name: getattr(self, name) for name in SETTINGS}
         return {name: value for name, value in values.items() if name in always or value != SETTINGS[name].default}
 
 
-# What the compose file remembers, the node's tunables last. Most are stored only if they differ from their default.
+# The settings that the compose file stores, the node's tunables last. Most are stored only if they differ from their default.
 SETTINGS = {
     setting.name: setting
     for setting in sorted(fields(ClusterSpec), key=lambda setting: setting in fields(Tunables))
@@ -269,27 +287,29 @@ _ALWAYS_STORED = {"nodes", "clients", "messages", "in_flight", "writer", "base_i
 _ALWAYS_STORED |= {tunable.name for tunable in fields(Tunables)} & OPTIONS.keys()
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def flag_of(name: str) -> str:
-    """The option for a setting or a node's variable: ELECTION_MIN_MS is --election-min. Without an option, the name."""
-    return "--" + name.lower().replace("_", "-").removesuffix("-ms") if name.lower() in OPTIONS else name
+    """Return the option for a setting or a node's variable: ELECTION_MIN_MS is --election-min. Without an option, the name."""
+    if name.lower() not in OPTIONS:
+        return name
+    return "--" + name.lower().replace("_", "-").removesuffix("-ms")
 
 
 def spec_from(
-    settings: Mapping[str, Any], asked: Mapping[str, Any], *, cluster: str, image: str, uid: int, gid: int
+    settings: Mapping[str, Any], options: Mapping[str, Any], *, cluster: str, image: str, uid: int, gid: int
 ) -> ClusterSpec:
-    """Combine the settings of an existing file with the options given now; None: not given.
+    """Combine the settings of an existing file with the options given now. An option that is None was not given.
 
-    Who asks for a number of messages or for several in flight, and for no rate, gets them as fast as they can be written.
+    With --messages or --in-flight and no --rate, clients send as fast as they can.
 
     Raises: UsageError.
     """
     values = {name: settings.get(name, setting.default) for name, setting in SETTINGS.items() if name != "cluster"}
-    values |= {name: value for name, value in asked.items() if value is not None}
-    if values["rate"] is None and any(asked.get(name) is not None for name in ("messages", "in_flight")):
+    values |= {name: value for name, value in options.items() if value is not None}
+    if values["rate"] is None and any(options.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0
     try:
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
@@ -301,9 +321,9 @@ def spec_from(
 
 
 def project_name(flag: str | None, environment: Mapping[str, str], directory: str) -> str:
-    """The project's name by compose's rules: the flag, then COMPOSE_PROJECT_NAME, then the directory's name made to fit.
+    """Return the project's name by compose's rules: the flag, then COMPOSE_PROJECT_NAME, then the sanitized directory name.
 
-    Raises: UsageError where the flag or the variable is no project name.
+    Raises: UsageError if the flag or the variable is not a valid project name.
     """
     for source, name in (("--project-name", flag), ("COMPOSE_PROJECT_NAME", environment.get("COMPOSE_PROJECT_NAME"))):
         if name:

@@ -1,4 +1,4 @@
-"""Variables as docker compose has them: `${NAME:-default}` in a text, and the files that set them (`.env`, `env_file`)."""
+"""Variables as in docker compose: `${NAME:-default}` in a string, and the env files that set them (`.env`, `env_file`)."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ Lookup = Callable[[str], str | None]
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _BRACE = re.compile(r"[{}]")
-_HOW = re.compile(r":?[-+?]")
-_BLANK = " \t\v\f\r\x85\xa0"  # a line break is none
+_OPERATOR = re.compile(r":?[-+?]")
+_BLANK = " \t\v\f\r\x85\xa0"  # whitespace other than a line break
 _KEY = re.compile(rf"(?:export[{_BLANK}]+)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
 _GAP = re.compile(r"(?:\s|#.*)*+(?=.)")  # empty lines and comments before a statement
-_NOR_COMPOSE = "docker compose cannot read that line either."
+_INVALID_LINE_HINT = "docker compose cannot read that line either."
 _ESCAPED = re.compile(r"\\(?:([abfnrtv$\"\\])|0([0-7]{1,3}))")
-_MEANING = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$", '"': '"', "\\": "\\"}
+_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$", '"': '"', "\\": "\\"}
 
 
 class Unset(Exception):
     """A variable that a text requires is not set."""
 
-    def __init__(self, name: str, why: str) -> None:
-        super().__init__(f"the variable {name} is not set: {why or 'it is required'}")
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(f"the variable {name} is not set: {reason or 'it is required'}")
         self.name = name
 
 
@@ -37,7 +37,8 @@ def substituted(text: str, lookup: Lookup, on_unset: Callable[[str], object] | N
     """Return the text with its variables replaced. A `$` before anything but a name, a brace or another `$` stays.
 
     `on_unset` is called with the name of each variable that is not set and has no default.
-    Raises: Unset, TooLarge, ValueError for braces that are no variable.
+
+    Raises: Unset, TooLarge, ValueError for braces that do not contain a valid variable.
     """
     parts = []
     length = 0
@@ -75,9 +76,9 @@ def _find_closing_brace(text: str, start: int) -> int:
 def _expand(inner: str, lookup: Lookup, on_unset: Callable[[str], object] | None) -> str:
     """Return what `${inner}` stands for. The word after the operator is only expanded if it is needed."""
     name = _NAME.match(inner)
-    operator = _HOW.match(inner, name.end()) if name is not None else None
+    operator = _OPERATOR.match(inner, name.end()) if name is not None else None
     if name is None or (operator is None and name.end() < len(inner)):
-        raise ValueError(f"${{{inner}}} is no variable")
+        raise ValueError(f"${{{inner}}} is not a valid variable")
     value = lookup(name[0])
     if operator is None:
         if value is None and on_unset is not None:
@@ -94,59 +95,62 @@ def _expand(inner: str, lookup: Lookup, on_unset: Callable[[str], object] | None
     raise Unset(name[0], substituted(word, lookup))
 
 
-def read_variables(text: str, file: str, lookup: Lookup, before: Mapping[str, str]) -> dict[str, str]:
-    """The variables that a file sets, in compose's own dialect, with those of the files `before` it.
+def read_variables(text: str, file: str, lookup: Lookup, earlier: Mapping[str, str]) -> dict[str, str]:
+    """Parse an env file in compose's dialect, and return its variables on top of those of `earlier` files.
 
-    Where the file uses variables, what `lookup` finds counts more. Raises: ComposeFileError.
+    In substitutions, `lookup` takes precedence over the file's own variables.
+
+    Raises: ComposeFileError.
     """
-    variables = dict(before)
+    variables = dict(earlier)
 
     def value_of(name: str) -> str | None:
-        return variables.get(name) if (value := lookup(name)) is None else value
+        value = lookup(name)
+        return variables.get(name) if value is None else value
 
-    def error_at(position: int, problem: str, hint: str = _NOR_COMPOSE) -> ComposeFileError:
+    def error_at(position: int, problem: str, hint: str = _INVALID_LINE_HINT) -> ComposeFileError:
         return ComposeFileError(file, text.count("\n", 0, position) + 1, f"{problem}.", hint)
 
     text = text.removeprefix("\ufeff")
-    at = 0
+    offset = 0
     characters = 0
-    while gap := _GAP.match(text, at):
+    while gap := _GAP.match(text, offset):
         key = _KEY.match(text, gap.end())
         name = key[1].rstrip() if key is not None else ""
         if key is None or any(blank in name for blank in _BLANK):
             raise error_at(gap.end(), "this is not NAME=value")
-        at = key.end()
-        if key[2] not in {"=", ":"}:  # a name alone passes on what is set
+        offset = key.end()
+        if key[2] not in {"=", ":"}:  # a bare name takes its value from the environment
             if (value := lookup(name)) is not None:
                 variables[name] = value
             continue
         try:
-            variables[name], at = _value(text, at, value_of)
+            variables[name], offset = _parse_value(text, offset, value_of)
         except (Unset, ValueError) as error:
-            raise error_at(gap.end(), str(error), SIMPLIFY if isinstance(error, TooLarge) else _NOR_COMPOSE) from None
+            raise error_at(gap.end(), str(error), SIMPLIFY if isinstance(error, TooLarge) else _INVALID_LINE_HINT) from None
         characters += len(variables[name])
         if characters > MAX_CHARACTERS:
             raise error_at(gap.end(), TOO_MUCH_TEXT, SIMPLIFY)
     return variables
 
 
-def _value(text: str, at: int, lookup: Lookup) -> tuple[str, int]:
-    """The value that begins at `at`, and where it ends."""
-    while at < len(text) and text[at] in _BLANK:
-        at += 1
-    quote = text[at : at + 1]
+def _parse_value(text: str, offset: int, lookup: Lookup) -> tuple[str, int]:
+    """Parse the value that begins at `offset`. Return it and the offset where it ends."""
+    while offset < len(text) and text[offset] in _BLANK:
+        offset += 1
+    quote = text[offset : offset + 1]
     if quote not in {"'", '"'}:
-        end = text.find("\n", at)
+        end = text.find("\n", offset)
         end = end if end >= 0 else len(text)
-        return substituted(text[at:end].partition(" #")[0].rstrip(), lookup), end
-    closed = re.compile(rf"((?:[^\\{quote}]|\\.)*){quote}", re.DOTALL).match(text, at + 1)
+        return substituted(text[offset:end].partition(" #")[0].rstrip(), lookup), end
+    closed = re.compile(rf"((?:[^\\{quote}]|\\.)*){quote}", re.DOTALL).match(text, offset + 1)
     if closed is None:
         raise ValueError("a quote is not closed")
     value = closed[1].replace(f"\\{quote}", quote)
     if quote == '"':
-        value = substituted(_ESCAPED.sub(_unescaped, value), lookup)
+        value = substituted(_ESCAPED.sub(_unescape, value), lookup)
     return value, closed.end()
 
 
-def _unescaped(match: re.Match[str]) -> str:
-    return _MEANING[match[1]] if match[1] else chr(int(match[2], 8))
+def _unescape(match: re.Match[str]) -> str:
+    return _ESCAPES[match[1]] if match[1] else chr(int(match[2], 8))

@@ -1,6 +1,6 @@
 """Parses YAML into PyYAML's nodes, which know their lines, and refuses a text that expands beyond the limits.
 
-The parser is libyaml, from which that of docker compose descends. Unlike PyYAML's own, it allows tabs between tokens.
+The parser is libyaml, on which docker compose's parser is based. Unlike PyYAML's own, it allows tabs between tokens.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import yaml
 from votesync_cli.project.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
-NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML takes them for letters
+NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML treats them as letters
 USE_PLAIN_SPACES = "Replace it with an ordinary space."
 
 _LIBYAML = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # every wheel of PyYAML has it
@@ -59,10 +59,10 @@ def _syntax_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
     line = mark.line + 1 if mark else 1
     reason = ", ".join(filter(None, (error.context, error.problem)))
     lines = text.split("\n")
-    culprit = "".join(lines[line - 1 : line])
-    if culprit.lstrip(" ").startswith("\t"):
+    line_text = "".join(lines[line - 1 : line])
+    if line_text.lstrip(" ").startswith("\t"):
         return YamlError(line, "invalid YAML: the line is indented with a tab.", "Indent with spaces.")
-    if culprit.startswith("```"):
+    if line_text.startswith("```"):
         return YamlError(line, "invalid YAML: the line is a code fence of Markdown.", "Remove it.")
     # A key with such a space after its colon runs on into the next line, where the parser gives up.
     for number in range(max(line - 1, 1), min(line, len(lines)) + 1):
@@ -73,7 +73,7 @@ def _syntax_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
 
 @dataclass(slots=True)
 class _Subtree:
-    """A node with its size and height, where each alias counts as what it stands for."""
+    """A node with its size and height, where each alias counts as the value that it refers to."""
 
     node: yaml.Node
     size: int = 1
