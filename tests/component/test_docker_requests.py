@@ -233,7 +233,7 @@ def test_the_check_of_the_mounts_sends_the_paths_that_the_containers_get(fake, t
     [
         (
             "invalid mount config for type \"bind\": invalid mount path: 'C:\\lab' mount path must be absolute",
-            "The Docker Engine does not know paths of Windows such as C:\\lab.",
+            "The Docker Engine does not support Windows paths such as C:\\lab.",
         ),
         (
             'invalid mount config for type "bind": bind source path does not exist: /c/My Lab',

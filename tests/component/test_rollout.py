@@ -242,7 +242,7 @@ def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings
         ({"host": "vm3", "problem": "Its host is off"}, "client_2 on vm3 does not run: Its host is off."),
         ({"problem": "client_2 on vm3 cannot be reached."}, "client_2 on vm3 cannot be reached."),
         ({"state": "paused"}, "client_2 does not run: it is paused: `votesync unpause client_2`."),
-        ({"state": "restarting"}, "client_2 does not run: it ends and is started again."),
+        ({"state": "restarting"}, "client_2 does not run: it is restarting."),
     ],
 )
 def test_wait_says_which_client_does_not_run_where_and_why(project, progress, change, why):
@@ -263,14 +263,14 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
     engine.kill(project, "cluster_sync_5")
     run.check_alive("node")  # that one is to go anyway
     engine.kill(project, "cluster_sync_4")
-    monkeypatch.setattr(membership, "_members", lambda *_: None)
+    monkeypatch.setattr(membership, "_fetch_members", lambda *_: None)
     with pytest.raises(CommandFailed, match="cluster_sync_4 exited with exit code 137"):
         membership.converge(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
 
 
 def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch, tmp_path):
     seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
-    monkeypatch.setattr(membership, "_members", lambda *_: next(seen))
-    monkeypatch.setattr(membership, "_ask", lambda *_: "")
+    monkeypatch.setattr(membership, "_fetch_members", lambda *_: next(seen))
+    monkeypatch.setattr(membership, "_request_change", lambda *_: "")
     membership.converge(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
     assert retired == [2]

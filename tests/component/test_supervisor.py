@@ -281,7 +281,7 @@ def test_a_service_cannot_answer_for_another_one(begin, tmp_path):
     context = client_context(str(own.ca), own.operator())
     with connected("127.0.0.1", port, "node 1", context, ("node", 1)) as link:
         assert link.ask("look").header["state"] == "created"
-    with pytest.raises(EnvironmentFault, match="another service"), connected("127.0.0.1", port, "node 0", context, ("node", 0)):
+    with pytest.raises(EnvironmentFault, match="other than"), connected("127.0.0.1", port, "node 0", context, ("node", 0)):
         pass
 
 
@@ -290,7 +290,7 @@ def test_half_a_reply_is_none():
     with here, there:
         there.sendall(b'{"ok":true,"length":10,"body":10}\nhalf')
         there.shutdown(socket.SHUT_WR)
-        with pytest.raises(EnvironmentFault, match="ended within a reply"):
+        with pytest.raises(EnvironmentFault, match="the reply is incomplete"):
             SupervisorLink(here, "toy").ask("read", file="shared/output.txt")
 
 
@@ -345,7 +345,7 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin
 
 
 def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(begin, project, monkeypatch):
-    monkeypatch.setattr("votesync_cli.engines.swarm.seats._FIRST_START", 0.3)
+    monkeypatch.setattr("votesync_cli.engines.swarm.seats._START_TIMEOUT", 0.3)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
     engine.seats.begin_soon(project, "cluster_sync_1", "another run")
     engine.seats.close()

@@ -1,1 +1,1 @@
-"""Run what the compose file describes: on Docker, or as local processes."""
+"""Engines run the services of a compose file: on Docker, as local processes, or in a Docker Swarm."""

@@ -1,7 +1,7 @@
 """The interface of an engine, which runs the services of a compose file.
 
-Each method is one action on the outside world. Which actions are due, and in which order, is decided elsewhere (`plan`,
-`rollout`). An engine recognizes what belongs to a project by labels or by records of its own, never by name.
+Each method performs one action. `plan` and `rollout` decide which actions are needed, and in which order. An engine identifies
+the resources of a project by labels or by its own records, never by name.
 """
 
 from __future__ import annotations
@@ -19,13 +19,12 @@ ENDED = frozenset({"exited", "dead"})  # states of a service that no longer runs
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """A service as the engine finds it.
+    """The current state of a service, as the engine reports it.
 
-    `state` is one of docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
-    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; "" if it was
-    started by something else. `starved`: it was killed because it ran out of memory. `is_recorded` is False if the
-    service runs but the engine has lost its records of it. `host` is the machine where it is, if that may be another one;
-    `problem` says what is wrong there.
+    `state` is one of Docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
+    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if another
+    tool started it. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
+    lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
     """
 
     service: str
@@ -56,28 +55,30 @@ class NodeStatus:
 
     @property
     def name(self) -> str:
-        """`node 1`."""
+        """The name of the node in messages, such as `node 1`."""
         return f"node {self.node}"
 
     @property
     def is_healthy(self) -> bool:
-        """Whether it says that it can have messages decided."""
+        """Whether the node reports that it can get messages decided."""
         return self.get("healthy") is True
 
     def get(self, field: str, default: Any = None) -> Any:
-        """A field of its status."""
+        """Return a field of the status, or `default`."""
         return (self.status or {}).get(field, default)
 
     @property
     def faults(self) -> list[Mapping[str, Any]]:
-        """Its active faults."""
+        """The node's active faults."""
         faults = self.get("faults")
-        return [fault for fault in faults if isinstance(fault, Mapping)] if isinstance(faults, list) else []
+        if not isinstance(faults, list):
+            return []
+        return [fault for fault in faults if isinstance(fault, Mapping)]
 
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """A line that a service wrote, and when, in Unix seconds; 0 if the engine does not know."""
+    """A line of a service's log. `ts` is when it was written, in Unix seconds, or 0 if that is unknown."""
 
     service: str
     line: str
@@ -97,10 +98,10 @@ Sieve = Callable[[bytes], bytes]
 
 
 class Engine(Protocol):
-    """Runs services. Methods raise nothing but the errors of `votesync_cli.errors`.
+    """Runs services. Methods raise only the errors of `votesync_cli.errors`.
 
-    `name` in the methods is that of a service. Where it does not exist or is in the wrong state, CommandFailed is raised.
-    The methods about other machines have defaults, for engines that use only this one.
+    The parameter `name` is a service name. If the service does not exist or is in the wrong state, CommandFailed is raised. The
+    methods that deal with other hosts have defaults for engines that use only this machine.
     """
 
     name: str
@@ -114,27 +115,30 @@ class Engine(Protocol):
         """Create what all services need, unless it exists: an image and a network, or ports."""
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
-        """All services of the project that exist, including those that the compose file no longer names."""
+        """Return all services of the project that exist, including those that the compose file no longer names."""
 
     def homes(self, project: ComposeProject) -> Mapping[str, str]:
-        """On which machine a service is created, and why there: "vm1 has its volume". Empty if this is the only one."""
+        """Return the host of each service with the reason, such as "vm1 has its volume".
+
+        Empty if there is only this machine.
+        """
         return {}
 
     def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Erase the data of these services, or of all, on other machines, so that their next `create` begins anew.
+        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 
-        Single nodes have to be no members any more. Returns a sentence about what could not be erased.
+        Nodes that are named must no longer be members. Returns a warning about what could not be erased.
         """
         return ()
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Undo `prepare`, and remove any service that is left. Returns the names of what was removed."""
+        """Undo `prepare`, and remove any service that is left. Return the names of what was removed."""
 
     def fetch(self, project: ComposeProject) -> Sequence[str]:
-        """Bring the services' files to where the compose file has them on this machine, if they are elsewhere.
+        """Copy the services' files from other hosts to the local directories that the compose file mounts.
 
-        Histories come first, then the journals, then the shared file, which then has all that they promise. Returns a sentence
-        for each service whose files could not be fetched.
+        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
+        to. Returns a warning for each service whose files could not be fetched.
         """
         return ()
 
@@ -146,7 +150,7 @@ class Engine(Protocol):
         return None
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
-        """What the shared file has from byte `place` on, if it is on other machines; where that is nothing, wait for it."""
+        """Return the shared file from byte `offset` on, if it is on other hosts. Wait up to `wait` seconds for new bytes."""
         return b""
 
     # --- one service ---
@@ -155,7 +159,7 @@ class Engine(Protocol):
         """Create a service and start it."""
 
     def start(self, project: ComposeProject, name: str) -> None:
-        """Start a service that has ended, as it was created; its data is still there. Nothing happens if it is running."""
+        """Start an exited service with its original configuration and data. Do nothing if it is running."""
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM to a service if it is running, and SIGKILL if it has not ended after `timeout` seconds."""
@@ -170,24 +174,24 @@ class Engine(Protocol):
         """Resume a paused service."""
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        """Remove a service and its log, running or not; nothing happens if there is none."""
+        """Remove a service and its log, whether it is running or not. Do nothing if it does not exist."""
 
-    # --- what services say ---
+    # --- logs and requests ---
 
     def logs(
         self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
-        """What these services wrote since a moment (Unix seconds), in order of time. With `follow`, then what they write.
+        """Yield the lines that these services logged after `since` (Unix seconds), in order of time.
 
-        That ends when all of them have ended. A service that is restarted or created again is followed further. An engine may
-        save work with a `sieve`, which takes whole lines and returns those that somebody needs.
+        With `follow`, keep yielding new lines until all of them have exited, also across restarts and recreation. To save work,
+        an engine may apply `line_filter`, which takes complete lines and returns those that the caller needs.
         """
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        """The last lines of a service's log, without reading all of it."""
+        """Return the last lines of a service's log, without reading all of it."""
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        """A service's log, byte for byte and across restarts, in pieces of any size. Much faster than `logs`."""
+        """Yield a service's log, byte for byte and across restarts, in chunks of any size. Much faster than `logs`."""
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
@@ -199,15 +203,15 @@ class Engine(Protocol):
 
 
 def no_such_service(project: ComposeProject, name: str) -> CommandFailed:
-    """The error for a service that has not been created."""
+    """Return the error for a service that has not been created."""
     return CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
 
 
 def already_exists(name: str) -> CommandFailed:
-    """The error for a service that somebody else has created meanwhile."""
+    """Return the error for a service that another process has just created."""
     return CommandFailed(f"{name} already exists.", "See `votesync ps`, then run the command again.")
 
 
 def no_response(name: str, timeout: float, hint: str = "See `votesync ps`, or allow more time with --timeout.") -> TimedOut:
-    """The error for a service that has a request and does not answer."""
+    """Return the error for a service that does not answer a request in time."""
     return TimedOut(f"{name} did not respond within {timeout:g} seconds.", hint)

@@ -1,6 +1,7 @@
-"""Chooses the engine for a project: the requested one, the one where it exists, the last one, or the first available one.
+"""Selects the engine for a project: the requested one, the one it exists on, the last one used, or the first available.
 
-The choice is noted under `.votesync/`, so that later commands look in the same place. A new engine is a new line in `ENGINES`.
+The choice is recorded in a marker file under `.votesync/`, so that later commands use the same engine. To add an engine, add it
+to `ENGINES`.
 """
 
 from __future__ import annotations
@@ -21,19 +22,19 @@ if TYPE_CHECKING:
     from votesync_cli.engines.docker.engine import DockerEngine
     from votesync_cli.project.services import ComposeProject
 
-_LONGEST_NAME = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
+_MAX_NAME_LENGTH = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
 DOCKER_ANSWERS_WITHIN = 2.0  # seconds
 
 
 def connect_docker() -> DockerEngine:
-    """The Docker engine. It is imported only now, so that verbs without it do not wait for the SDK."""
+    """Connect to the Docker engine. The import is late, so that commands that do not need the SDK start faster."""
     with importing():
         from votesync_cli.engines.docker.engine import DockerEngine
 
     return DockerEngine.connect(DOCKER_ANSWERS_WITHIN)
 
 
-def _local() -> Engine:
+def _connect_local() -> Engine:
     if not platform.IS_POSIX:
         raise EnvironmentFault("The local engine needs Linux, macOS or WSL.", "Start Docker Desktop, and use --engine docker.")
     from votesync_cli.engines.local.engine import LocalEngine
@@ -41,7 +42,7 @@ def _local() -> Engine:
     return LocalEngine()
 
 
-def _swarm() -> Engine:
+def _connect_swarm() -> Engine:
     with importing():
         from votesync_cli.engines.swarm.engine import SwarmEngine
         from votesync_cli.engines.swarm.manager import Manager
@@ -49,7 +50,7 @@ def _swarm() -> Engine:
     return SwarmEngine(Manager.connect())
 
 
-ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _local, "swarm": _swarm}
+ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _connect_local, "swarm": _connect_swarm}
 
 AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
 ELSEWHERE = frozenset({"swarm"})  # engines whose services may keep their files on other machines
@@ -59,7 +60,7 @@ ON_LOOPBACK = frozenset({"local"})  # engines whose services no other machine ca
 def connect_engine(name: str) -> Engine:
     """Connect to the engine of this name.
 
-    Raises: UsageError where there is none, EnvironmentFault where it does not answer.
+    Raises: UsageError if the name is unknown, EnvironmentFault if it does not answer.
     """
     if name not in ENGINES:
         raise UsageError(f"Unknown engine {name!r}.", f"Choose auto, {' or '.join(ENGINES)}.")
@@ -67,7 +68,7 @@ def connect_engine(name: str) -> Engine:
 
 
 def select(name: str, project: ComposeProject) -> Engine:
-    """The engine to use; says why, where neither the user nor the project's past decided.
+    """Connect to the engine for a project. If `auto` has to choose an engine other than the last one, print why.
 
     Raises: UsageError, EnvironmentFault.
     """
@@ -75,112 +76,125 @@ def select(name: str, project: ComposeProject) -> Engine:
         return connect_engine(name)
     if (in_use := noted_engine(project)) is not None:
         return connect_engine(in_use)
-    last, reason, available = _read(_last_note(project)), "", list["Engine"]()
-    for candidate in dict.fromkeys(filter(None, (last, *AUTOMATIC))):
+    return _select_automatically(project)
+
+
+def _select_automatically(project: ComposeProject) -> Engine:
+    """Connect to the engine that has services of the project, or else to the first one that is available."""
+    last = _read_engine_name(_last_engine_file(project))
+    candidates = dict.fromkeys(filter(None, (last, *AUTOMATIC)))
+    available: list[Engine] = []
+    reason = ""
+    for candidate in candidates:
         try:
             engine = connect_engine(candidate)
         except VotesyncError as error:
             failure = error
-            reason = reason if available else f", since {candidate} is not available: {error.message}"
+            if not available:
+                reason = f", since {candidate} is not available: {error.message}"
             continue
-        if _has_services(engine, project):  # the note is gone (`git clean`), but not what runs
-            reason = f", where {project.name} exists." if available else reason
+        if _has_services(engine, project):  # the marker file is gone (`git clean`), but the services still exist
+            if available:
+                reason = f", where {project.name} exists."
             available.insert(0, engine)
             break
         available.append(engine)
     if not available:
         raise failure
-    for engine in available[1:]:
+    selected, *unused = available
+    for engine in unused:
         engine.close()
-    if available[0].name != last:
-        say(f"Using the {available[0].name} engine{reason or '.'}")
-    return available[0]
+    if selected.name != last:
+        say(f"Using the {selected.name} engine{reason or '.'}")
+    return selected
 
 
 def _has_services(engine: Engine, project: ComposeProject) -> bool:
-    with contextlib.suppress(VotesyncError):  # whoever uses this engine will be told
+    with contextlib.suppress(VotesyncError):  # the error comes up again if this engine is used
         return bool(engine.observe(project))
     return False
 
 
 @contextlib.contextmanager
 def alone(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
-    """Block every other `up` and `down` of this project, since they would undo each other's changes.
+    """Hold the project's lock. It keeps out every other `up` and `down`, since they would undo each other's changes.
 
-    Raises: EnvironmentFault where one is still at work after `wait` seconds, or the name is too long for its notes.
+    Raises: EnvironmentFault if the lock is still held after `wait` seconds, or the project's name is too long for a file name.
     """
-    if len(project.name) > _LONGEST_NAME:
+    if len(project.name) > _MAX_NAME_LENGTH:
         raise EnvironmentFault(
-            f"The project's name has {len(project.name)} characters, but at most {_LONGEST_NAME} are possible.",
+            f"The project's name has {len(project.name)} characters, but at most {_MAX_NAME_LENGTH} are possible.",
             "Choose a shorter one with -p NAME or COMPOSE_PROJECT_NAME, or rename the directory.",
         )
     lock = project.state_dir / f"up-{project.name}"
-    with contextlib.ExitStack() as after:
+    with contextlib.ExitStack() as stack:
         if not project.state_dir.exists():
             make_directory(project.state_dir)
-            after.callback(_remove_empty, project.state_dir)
-        after.callback(platform.remove_lock_file, lock, is_held=False)
-        after.enter_context(locked(lock, wait, f"Another votesync is starting or removing project {project.name}"))
-        after.callback(platform.remove_lock_file, lock, is_held=True)
+            stack.callback(_remove_if_empty, project.state_dir)
+        stack.callback(platform.remove_lock_file, lock, is_held=False)
+        stack.enter_context(locked(lock, wait, f"Another votesync is starting or removing project {project.name}"))
+        stack.callback(platform.remove_lock_file, lock, is_held=True)
         yield
 
 
-def _remove_empty(directory: Path) -> None:
-    with contextlib.suppress(OSError):  # something is kept there by now
+def _remove_if_empty(directory: Path) -> None:
+    with contextlib.suppress(OSError):  # it is no longer empty
         directory.rmdir()
 
 
 def noted_engine(project: ComposeProject) -> str | None:
-    """The engine that the project is running on, as `up` noted it."""
-    return _read(_note(project))
+    """Return the engine that `up` recorded for the project, or None."""
+    return _read_engine_name(_engine_file(project))
 
 
 def others(project: ComposeProject) -> list[str]:
-    """The other projects that are running from this directory; one of them, if the directory was renamed meanwhile.
+    """Return the other projects that run from this directory. After a rename of the directory, the old name is among them.
 
-    A copy of a directory has its notes, too, but nothing runs from there.
+    A copied directory has the marker files too, but no services, so the engine is asked.
     """
-    names = (note.name.removeprefix("engine-") for note in project.state_dir.glob("engine-*"))
-    return sorted(name for name in names if name != project.name and _exists(replace(project, name=name)))
+    names = (path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*"))
+    return sorted(name for name in names if name != project.name and _may_have_services(replace(project, name=name)))
 
 
-def _exists(project: ComposeProject) -> bool:
-    """Whether a noted project has services; if its engine does not say so, it may."""
-    noted = noted_engine(project)
-    return noted is not None and (noted in ELSEWHERE or exists_on(noted, project) is not False)
+def _may_have_services(project: ComposeProject) -> bool:
+    """Return whether a recorded project has services. Assume that it does if its engine cannot tell."""
+    engine_name = noted_engine(project)
+    if engine_name is None:
+        return False
+    return engine_name in ELSEWHERE or exists_on(engine_name, project) is not False
 
 
 def exists_on(name: str, project: ComposeProject) -> bool | None:
-    """Whether the project has services on the engine of this name; None if that does not answer."""
+    """Return whether the project has services on the engine of this name, or None if that does not answer."""
     with contextlib.suppress(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
         return bool(engine.observe(project))
     return None
 
 
 def note_engine(project: ComposeProject, name: str | None) -> None:
-    """Note the engine that the project is running on; None: on none any more, though the next `up` prefers the last one.
+    """Record the engine that the project runs on. None clears the record, but the next `up` still prefers that engine.
 
     Raises: EnvironmentFault.
     """
     if noted_engine(project) == name:
         return  # a full disk does not stop an `up` that has nothing to do
     if name is not None:
-        write_file(_note(project), name + "\n")
+        write_file(_engine_file(project), name + "\n")
         return
-    with using(_note(project)):
-        _note(project).replace(_last_note(project))
+    with using(_engine_file(project)):
+        _engine_file(project).replace(_last_engine_file(project))
 
 
-def _read(note: Path) -> str | None:
+def _read_engine_name(path: Path) -> str | None:
     with contextlib.suppress(OSError):
-        text = note.read_text(encoding="utf-8").strip()
+        text = path.read_text(encoding="utf-8").strip()
         return text if text in ENGINES else None
     return None
 
 
-def _note(project: ComposeProject) -> Path:
+def _engine_file(project: ComposeProject) -> Path:
     return project.state_dir / f"engine-{project.name}"
 
 
-def _last_note(project: ComposeProject) -> Path:
+def _last_engine_file(project: ComposeProject) -> Path:
     return project.state_dir / f"last-engine-{project.name}"

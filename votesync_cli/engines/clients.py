@@ -1,4 +1,4 @@
-"""Whether the clients of a cluster still send, and how to go on when they have finished."""
+"""Explains why no client is sending, and how to get more messages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from votesync_cli.result import plural
 
 
 def why_quiet(engine: Engine, project: ComposeProject) -> str:
-    """Why no client sends anything; empty while one runs, before all of them were created, or if the engine cannot tell."""
+    """Return why no client is sending. Empty if one runs, if some were not created yet, or if the engine cannot tell."""
     if not project.clients:
         return "This cluster has no clients."
     names = {client.name for client in project.clients}
@@ -20,21 +20,26 @@ def why_quiet(engine: Engine, project: ComposeProject) -> str:
         return ""
     if len(clients) < len(names) or any(client.state not in ENDED for client in clients):
         return ""
-    if (done := sum(client.exit_code == 0 for client in clients)) < len(clients):
-        return f"No client is running ({done} of {len(clients)} have finished)."
-    return "The client has finished." if len(clients) == 1 else f"All {plural(len(clients), 'client')} have finished."
+    finished = [client for client in clients if client.exit_code == 0]
+    if len(finished) < len(clients):
+        return f"No client is running ({len(finished)} of {len(clients)} have finished)."
+    if len(clients) == 1:
+        return "The client has finished."
+    return f"All {plural(len(clients), 'client')} have finished."
 
 
 def how_to_go_on(engine: Engine, project: ComposeProject) -> str:
-    """Why nothing is sent, and the commands that change it; empty while a client runs."""
-    if not (why := why_quiet(engine, project)):
+    """Return why nothing is being sent, and the commands that send more. Empty while a client runs."""
+    reason = why_quiet(engine, project)
+    if not reason:
         return ""
+    suggestions = []
+    if project.clients:
+        suggestions.append(("start clients", "each sends its messages once more"))
+    suggestions.append(('send "some text"', "send a line yourself"))
     flags = flags_of(project)
-    ways = [("start clients", "each sends its messages once more")] if project.clients else []
-    ways.append(('send "some text"', "send a line yourself"))
-    return "\n".join(
-        [
-            f"{why} To see more (Ctrl-C ends this view):",
-            *(f"  votesync {way + flags:<{16 + len(flags)}}  {what}" for way, what in ways),
-        ]
-    )
+    width = 16 + len(flags)
+    lines = [f"{reason} To see more (Ctrl-C ends this view):"]
+    for command, effect in suggestions:
+        lines.append(f"  votesync {command + flags:<{width}}  {effect}")
+    return "\n".join(lines)

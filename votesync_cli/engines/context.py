@@ -1,4 +1,4 @@
-"""The starting point of every verb: its project, and the engine that runs it."""
+"""The starting point of every command: its project, and the engine that runs it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from votesync_cli.project.sources import ComposeSources, find
 
 
 def compose_sources(common: Common) -> ComposeSources:
-    """The compose files, and the variables for them.
+    """Return the compose files, and the variables for them.
 
     Raises: UsageError, EnvironmentFault.
     """
@@ -27,7 +27,7 @@ def compose_sources(common: Common) -> ComposeSources:
 
 
 def compose_file(common: Common) -> Path:
-    """The path of the compose file that votesync writes, whether it exists or not.
+    """Return the path of the compose file that votesync writes, whether it exists or not.
 
     Raises: UsageError, EnvironmentFault.
     """
@@ -35,7 +35,7 @@ def compose_file(common: Common) -> Path:
 
 
 def name_of(common: Common) -> str:
-    """The project's name.
+    """Return the project's name.
 
     Raises: UsageError.
     """
@@ -51,7 +51,7 @@ def read_project(common: Common) -> ComposeProject:
 
 
 def read_or_bare(common: Common) -> ComposeProject:
-    """The project, without services if the file is missing or invalid, because `down` must still find what is running."""
+    """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
         return read_project(common)
     except UsageError as error:
@@ -62,16 +62,21 @@ def read_or_bare(common: Common) -> ComposeProject:
 
 
 def flags_of(project: ComposeProject) -> str:
-    """The options that the suggested commands need to find this project from this shell."""
-    here = find(None, os.environ)
-    file = "" if project.files == here.files else f" --file {platform.quoted(os.path.relpath(project.file))}"
-    named = "" if project.name == files.name_in(find(project.file, os.environ) if file else here) else f" -p {project.name}"
-    return named + file
+    """Return the options that the suggested commands need to find this project from this shell."""
+    sources = find(None, os.environ)
+    file_flag = ""
+    if project.files != sources.files:
+        file_flag = f" --file {platform.quoted(os.path.relpath(project.file))}"
+        sources = find(project.file, os.environ)
+    name_flag = ""
+    if project.name != files.name_in(sources):
+        name_flag = f" -p {project.name}"
+    return name_flag + file_flag
 
 
 @contextlib.contextmanager
 def open_engine(common: Common, project: ComposeProject) -> Iterator[Engine]:
-    """The engine that runs this project; it is closed at the end.
+    """Connect to the engine that runs this project, and close it when the block ends.
 
     Raises: EnvironmentFault.
     """
@@ -83,7 +88,7 @@ def open_engine(common: Common, project: ComposeProject) -> Iterator[Engine]:
 
 @contextlib.contextmanager
 def open_project(common: Common) -> Iterator[tuple[Engine, ComposeProject]]:
-    """The project and the engine that it runs on.
+    """Read the project and connect to its engine. Yield both.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
@@ -93,14 +98,14 @@ def open_project(common: Common) -> Iterator[tuple[Engine, ComposeProject]]:
 
 
 def is_elsewhere(common: Common, project: ComposeProject) -> bool:
-    """Whether the services may keep their files on other machines."""
+    """Return whether the services may keep their files on other machines."""
     return (common.engine or choice.noted_engine(project)) in choice.ELSEWHERE
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
-    """The nodes that are running.
+    """Return the nodes that are running.
 
-    Raises: CommandFailed where none is.
+    Raises: CommandFailed if none is.
     """
     running = {service.service for service in engine.observe(project) if service.state == "running"}
     nodes = [node for node in project.nodes if node.name in running]
@@ -112,9 +117,9 @@ def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
 
 
 def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
-    """A service as the engine finds it.
+    """Return the current state of a service.
 
-    Raises: CommandFailed where it does not exist.
+    Raises: CommandFailed if it does not exist.
     """
     for observed in engine.observe(project):
         if observed.service == name:
@@ -123,22 +128,22 @@ def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
 
 
 def whole_log(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:
-    """All lines that a service wrote; on Docker many times as fast as `Engine.logs`, which adds when each was written."""
+    """Yield all lines of a service's log. On Docker this is many times faster than `Engine.logs`, which adds timestamps."""
     return joined(engine.raw_log(project, name))
 
 
-def joined(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """The lines in a text that comes in pieces of any size."""
+def joined(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Split a stream of chunks of any size into lines."""
     rest = b""
-    for piece in pieces:
-        *lines, rest = (rest + piece).split(b"\n")
+    for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
         yield from lines
     if rest:
         yield rest
 
 
 def last_lines(engine: Engine, project: ComposeProject, name: str, count: int = 10) -> list[str]:
-    """The last lines that a service wrote; none if the engine cannot tell."""
+    """Return the last lines that a service wrote, or none if the engine cannot tell."""
     try:
         return list(engine.last_lines(project, name, count))
     except VotesyncError:

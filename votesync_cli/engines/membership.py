@@ -1,6 +1,6 @@
-"""Brings the members of a running cluster to what its compose file wants: one node at a time, while clients go on.
+"""Changes the members of a running cluster to match its compose file, one node at a time, while clients keep writing.
 
-The cluster itself decides who is a member (docs/decisions/0009); this only asks the leader for the next step.
+The cluster itself decides who is a member (docs/decisions/0009). This module only asks the leader for the next change.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import PEER_PORT, node_service
 
-SETTLE_SECONDS = 10.0  # that other nodes get to become healthy before a replacement is refused
+SETTLE_SECONDS = 10.0  # how long the other nodes may take to become healthy before a replacement is refused
 
 
 class MemberChange(NamedTuple):
-    """What to ask the leader for, and what to tell the user meanwhile."""
+    """A request to the leader, and the progress line that describes it."""
 
     request: dict[str, object]
     text: str
@@ -32,42 +32,44 @@ class MemberChange(NamedTuple):
 def next_step(
     members: Mapping[str, Any], wanted: Mapping[int, str], lost: Collection[int] = (), unfit: Collection[int] = ()
 ) -> MemberChange | None:
-    """The next step from the members that a leader names to those that are `wanted` (node id -> its address for peers).
+    """Return the next change from the leader's `members` toward `wanted` (node id -> peer address), or None if they match.
 
-    None: they are the same. Nodes come before others go, so that the cluster survives as many faults as before at any time.
-    Members whose journals are `lost` are removed first, even if they are wanted. Of the others that have to go, the silent
-    ones go first, so that no working voter leaves while a dead one still counts. Those that are `unfit` cannot lead now.
+    Nodes are added before others are removed, so that the cluster always tolerates as many failures as before. Members whose
+    journals are `lost` are removed first, even if they are wanted. Among the other nodes to remove, unresponsive ones come
+    first, so that no working voter leaves while a dead one still counts. Nodes in `cannot_lead` have just refused to take over
+    leadership.
     """
-    voters = {member["node"]: member["voter"] for member in members["members"]}
-    asks: dict[str, object] = {"op": "members"}
-    if members["joining"] is not None and members["joining"] not in wanted:  # the leader changes nothing else until then
-        return MemberChange(asks | {"remove": members["joining"]}, f"Node {members['joining']} is not to join any more")
-    lost = [node for node in sorted(lost) if node in voters]
-    if not lost:
-        learner = next((node for node, voter in sorted(voters.items()) if not voter), members["joining"])
+    is_voter = {member["node"]: member["voter"] for member in members["members"]}
+    joining = members["joining"]
+    if joining is not None and joining not in wanted:  # the leader accepts no other change until this is cancelled
+        return MemberChange({"op": "members", "remove": joining}, f"Cancelling the addition of node {joining}")
+    lost_members = [node for node in sorted(lost) if node in is_voter]
+    if not lost_members:
+        learners = [node for node in sorted(is_voter) if not is_voter[node]]
+        learner = learners[0] if learners else joining
         if learner is not None and learner in wanted:
-            return MemberChange(asks, f"Node {learner} is catching up before it may vote")
-        missing = sorted(wanted.keys() - voters.keys())
-        if missing:
-            address = wanted[missing[0]]
-            return MemberChange(
-                asks | {"add": {"node": missing[0], "address": address}}, f"Adding node {missing[0]} to the members"
-            )
-    silent = members.get("silent", ())  # nodes before 0.3.0 do not say
-    gone = [*lost, *sorted(voters.keys() - wanted.keys(), key=lambda node: (node in silent, node), reverse=True)]
-    if not gone:
+            return MemberChange({"op": "members"}, f"Node {learner} is catching up before it may vote")
+        if missing := wanted.keys() - is_voter.keys():
+            added = min(missing)
+            new_member = {"node": added, "address": wanted[added]}
+            return MemberChange({"op": "members", "add": new_member}, f"Adding node {added} to the members")
+    silent = members.get("silent", ())  # nodes before 0.3.0 do not report this
+    unwanted = sorted(is_voter.keys() - wanted.keys(), key=lambda node: (node in silent, node), reverse=True)
+    to_remove = [*lost_members, *unwanted]
+    if not to_remove:
         return None
-    if members["leader"] == gone[0]:
-        heirs = [node for node, voter in sorted(voters.items()) if voter and node not in gone]
-        heir = next((node for node in heirs if node not in unfit), heirs[0])
-        return MemberChange({"op": "lead", "node": heir}, f"Node {gone[0]} hands leadership over to node {heir}")
-    return MemberChange(asks | {"remove": gone[0]}, f"Removing node {gone[0]} from the members")
+    removed = to_remove[0]
+    if members["leader"] == removed:
+        candidates = [node for node in sorted(is_voter) if is_voter[node] and node not in to_remove]
+        successor = next((node for node in candidates if node not in unfit), candidates[0])
+        return MemberChange({"op": "lead", "node": successor}, f"Node {removed} hands leadership over to node {successor}")
+    return MemberChange({"op": "members", "remove": removed}, f"Removing node {removed} from the members")
 
 
 def replacement_risk(nodes: Sequence[NodeStatus], replaced: int) -> str:
     """Return why the cluster needs a node that is to be replaced, or an empty string if it does not.
 
-    A replacement removes the node first. That costs nothing if it does not work anyway, and little if all others do.
+    A replacement removes the node first. That is safe if the node is already down, or if all others are healthy.
     """
     if not any(node.node == replaced and node.get("healthy") for node in nodes):
         return ""
@@ -81,7 +83,7 @@ def replacement_risk(nodes: Sequence[NodeStatus], replaced: int) -> str:
 
 
 def check_replacement(engine: Engine, project: ComposeProject, replaced: int, seconds: float) -> None:
-    """Wait until a node can be replaced without weakening a cluster that is weak already.
+    """Wait until a node can be replaced without further weakening a degraded cluster.
 
     Raises: CommandFailed.
     """
@@ -105,61 +107,76 @@ def converge(
     leaving: Collection[int] = (),
     check: Callable[[], None] = lambda: None,
 ) -> None:
-    """Ask for one step after the other until the members are the nodes of the project; `deadline` is on the monotonic clock.
+    """Request one change after another until the members are the project's nodes. `deadline` is on the monotonic clock.
 
-    `retire` is called for each node as soon as it is no member any more, and its seat has a new certificate; `check` is called
-    while this waits. Those that are `leaving` may have been removed by an earlier run. Raises: TimedOut.
+    `retire` is called for each node as soon as it is no longer a member and its id has a new certificate. `check` is called
+    repeatedly while waiting. Nodes in `leaving` may already have been removed by an earlier run.
+
+    Raises: TimedOut.
     """
     wanted = {node.id: f"{node.name}:{node.environment.get('CLUSTER_PORT') or PEER_PORT + node.id}" for node in project.nodes}
-    progress, problem = "", "no leader answers"
-    left, before, unfit = set(lost), {*lost, *leaving}, set[int]()
+    progress = ""
+    problem = "no leader answers"
+    still_lost = set(lost)
+    previous_ids = {*lost, *leaving}
+    cannot_lead: set[int] = set()
     for _ in ticks(deadline - time.monotonic()):
-        members = _members(engine, project)
+        members = _fetch_members(engine, project)
         if members is not None:
-            now = {member["node"] for member in members["members"]} | ({members["joining"]} - {None, *wanted})
-            _release(project, before - now, retire)
-            before, left = now, left & now
-            step = next_step(members, wanted, left, unfit)
+            current_ids = {member["node"] for member in members["members"]}
+            if members["joining"] is not None and members["joining"] not in wanted:
+                current_ids.add(members["joining"])  # so that it is retired when its addition is cancelled
+            _retire_removed_nodes(project, previous_ids - current_ids, retire)
+            previous_ids = current_ids
+            still_lost &= current_ids
+            step = next_step(members, wanted, still_lost, cannot_lead)
             if step is None:
                 return
             if step.text != progress:
                 progress = step.text
                 say(progress)
-            objection = _ask(engine, project, members["leader"], step.request)
-            problem = objection or problem
-            if isinstance(heir := step.request.get("node"), int):
-                unfit = unfit | {heir} if objection else set()
+            refusal = _request_change(engine, project, members["leader"], step.request)
+            problem = refusal or problem
+            successor = step.request.get("node")
+            if isinstance(successor, int):
+                if refusal:
+                    cannot_lead.add(successor)
+                else:
+                    cannot_lead.clear()
         check()
     hint = "Run the command again to continue, or allow more time with --timeout."
+    if members is None:
+        hint += f" {RECOVER_HINT}"
     raise TimedOut(
-        f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).",
-        hint if members is not None else f"{hint} {RECOVER_HINT}",
+        f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).", hint
     )
 
 
-def _release(project: ComposeProject, seats: Collection[int], retire: Callable[[int], None]) -> None:
-    """Make a new certificate for whoever comes to a seat that was left, and retire who had it."""
-    for node in sorted(seats):
+def _retire_removed_nodes(project: ComposeProject, node_ids: Collection[int], retire: Callable[[int], None]) -> None:
+    """Retire removed nodes, and issue a new certificate for the next node with each of their ids."""
+    for node in sorted(node_ids):
         if project.is_secured:
             authority_of(project).renew(node)
         retire(node)
 
 
-def _members(engine: Engine, project: ComposeProject) -> Mapping[str, Any] | None:
-    """The decided list as the leader has it; None where nobody knows a leader that answers."""
+def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any] | None:
+    """Return the leader's decided list of members, or None if no node knows a leader that answers."""
     for node in project.nodes:
         try:
             leader = engine.admin(project, node.name, {"op": "status"}).get("leader")
             if isinstance(leader, int):
                 members = engine.admin(project, node_service(leader), {"op": "members"})
-                return members if members.get("decided") and members.get("leader") == leader else None
+                if members.get("decided") and members.get("leader") == leader:
+                    return members
+                return None
         except VotesyncError:
             continue
     return None
 
 
-def _ask(engine: Engine, project: ComposeProject, leader: int, request: dict[str, object]) -> str:
-    """Ask the leader for a change; its objection, if it has one. Whom it removes loses its key, too."""
+def _request_change(engine: Engine, project: ComposeProject, leader: int, request: dict[str, object]) -> str:
+    """Ask the leader for a change. Return the reason if it refuses, else "". Removing a node also revokes its key."""
     if project.is_secured and isinstance(node := request.get("remove"), int):
         request = request | {"key": authority_of(project).key(node)}
     try:
@@ -169,18 +186,18 @@ def _ask(engine: Engine, project: ComposeProject, leader: int, request: dict[str
 
 
 def hand_over(engine: Engine, project: ComposeProject, name: str) -> None:
-    """Let another node lead before `name` stops, so that clients hardly notice; nothing happens if it does not lead.
+    """Transfer leadership away from `name` before it stops, so that clients hardly notice. Do nothing if it does not lead.
 
-    If nobody takes over within a second, the others elect a leader when this one is gone.
+    If no node takes over within a second, the others elect a leader after this one has stopped.
     """
 
-    def leads() -> bool:
+    def is_leader() -> bool:
         return engine.admin(project, name, {"op": "status"}, 1.0).get("role") == "leader"
 
-    with contextlib.suppress(VotesyncError):  # it does not answer, so it hands nothing over
+    with contextlib.suppress(VotesyncError):  # a node that does not answer cannot transfer leadership
         for other in project.nodes:
-            if not leads():
+            if not is_leader():
                 return
             if other.name != name and engine.admin(project, name, {"op": "lead", "node": other.id}, 1.0).get("ok"):
                 break
-        wait_until(lambda: not leads(), 1.0, POLL / 10)
+        wait_until(lambda: not is_leader(), 1.0, POLL / 10)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from votesync_cli.engines.base import Engine, NodeStatus, Observed
 from votesync_cli.engines.polling import each
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.project.services import ComposeProject
 
 
 def ask_node(
     engine: Engine, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
 ) -> dict[str, object]:
-    """Send a request to a node's admin socket, or to the links, which answer for nodes that are not votesync's own.
+    """Send a request to a node's admin socket. For custom nodes, send it to the `links` service, which answers for them.
 
     Raises: CommandFailed, TimedOut, EnvironmentFault.
     """
@@ -21,32 +21,40 @@ def ask_node(
 
 
 def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
-    """The status of every node of the project, or why there is none; `timeout` in seconds.
+    """Return the status of every node of the project, or why there is none; `timeout` in seconds.
 
-    Raises: CommandFailed where the project has no nodes on this engine.
+    Raises: CommandFailed if the project has no nodes on this engine.
     """
 
     def ask(name: str) -> dict[str, object]:
         return ask_node(engine, project, name, {"op": "status"}, timeout)
 
-    statuses, errors = each((node.name for node in project.nodes if project.links is None), ask)
-    if statuses and not errors:  # then all of them are running
-        return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
+    statuses: dict[str, dict[str, object]] = {}
+    errors: dict[str, VotesyncError] = {}
+    if project.links is None:
+        statuses, errors = each((node.name for node in project.nodes), ask)
+        if statuses and not errors:  # all nodes answered, so all are running
+            return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
     observed = observe_nodes(engine, project)
-    if project.links is not None:  # they would answer for nodes that are down, too
-        statuses, errors = each((node.service for node in observed if node.state == "running" and not node.problem), ask)
+    if project.links is not None:  # the links would also answer for nodes that are down
+        running = [node.service for node in observed if node.state == "running" and not node.problem]
+        statuses, errors = each(running, ask)
     nodes = []
     for node in observed:
-        status, error = (statuses.get(node.service), errors.get(node.service)) if node.state == "running" else (None, None)
-        problem = error.message if error else node.problem or why_silent(node.state)
+        status = None
+        problem = node.problem or why_silent(node.state)
+        if node.state == "running":
+            status = statuses.get(node.service)
+            if node.service in errors:
+                problem = errors[node.service].message
         nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem))
     return tuple(nodes)
 
 
 def observe_nodes(engine: Engine, project: ComposeProject) -> list[Observed]:
-    """The nodes of the compose file as the engine finds them; those that it does not find are `absent`.
+    """Return the state of each node of the compose file. A node that the engine does not have is `absent`.
 
-    Raises: CommandFailed where it finds none.
+    Raises: CommandFailed if it finds none.
     """
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
@@ -57,16 +65,19 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[Observed]:
 
 
 def why_idle(service: Observed) -> str:
-    """Why a service that has not ended does not work, and where it is; empty if it does."""
-    ways = {"paused": f"it is paused: `votesync unpause {service.service}`", "created": "it was never started: `votesync up`"}
-    ways["restarting"] = "it ends and is started again"
-    why = service.problem or ways.get(service.state, "")
-    if not why or why.startswith(service.service):
-        return why
+    """Return why a service that has not exited is not working, and on which host. Empty if it is working."""
+    reasons = {
+        "paused": f"it is paused: `votesync unpause {service.service}`",
+        "created": "it was never started: `votesync up`",
+        "restarting": "it is restarting",
+    }
+    reason = service.problem or reasons.get(service.state, "")
+    if not reason or reason.startswith(service.service):
+        return reason
     where = f" on {service.host}" if service.host else ""
-    return f"{service.service}{where} does not run: {why.removesuffix('.')}."
+    return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
 
 
 def why_silent(state: str) -> str:
-    """Why a service in this state cannot respond."""
+    """Return why a service in this state cannot respond."""
     return "not running" if state == "exited" else state

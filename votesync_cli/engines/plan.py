@@ -1,7 +1,7 @@
-"""Compares the desired with the observed state: the steps of `up`, each with a reason, and their rollback.
+"""Compares the desired with the observed state, and returns the steps of `up` with their reasons, and their rollback.
 
-An operation is one call on an engine (`recreate` is two). Nodes come before clients, what has to go comes first. A
-second `up` finds nothing to do: a client that finished its work and ended with 0 is left alone.
+An operation is one call on an engine (`recreate` is two). Removals come first, then nodes, then clients. A second `up` has
+nothing to do, because a client that finished and exited with 0 is left alone.
 """
 
 from __future__ import annotations
@@ -28,36 +28,40 @@ class Operation:
     @property
     def progress(self) -> str:
         """The progress line of this step."""
-        why = f": {self.reason}" if self.kind in {"recreate", "remove"} else ""
-        verb = "Stopping" if self.kind == "stop" else f"{self.kind.removesuffix('e').capitalize()}ing"
-        return f"{verb} {self.service}{why}"
+        action = f"{self.kind.removesuffix('e').capitalize()}ing"
+        if self.kind == "stop":
+            action = "Stopping"
+        if self.kind in {"recreate", "remove"}:
+            return f"{action} {self.service}: {self.reason}"
+        return f"{action} {self.service}"
 
 
 def plan(
     project: ComposeProject, observed: Iterable[Observed], homes: Mapping[str, str] | None = None
 ) -> tuple[Operation, ...]:
-    """The operations that bring what is observed to what the project wants; `homes` as an engine tells them."""
-    there = {existing.service: existing for existing in observed}
+    """Return the operations that turn the observed services into the project's. `placement` is from `describe_placement`."""
+    by_name = {existing.service: existing for existing in observed}
     wanted = {service.name for service in project.services}
-    orphans = [existing for name, existing in sorted(there.items()) if name not in wanted]
-    removed = [
-        Operation("remove", existing.service, existing.role, f"not in {project.file.name} any more{_where(existing)}")
-        for existing in sorted(orphans, key=lambda existing: existing.role != "client")
-    ]
+    orphans = [existing for name, existing in sorted(by_name.items()) if name not in wanted]
+    orphans.sort(key=lambda orphan: orphan.role != "client")  # clients first
+    operations = []
+    for orphan in orphans:
+        reason = f"not in {project.file.name} any more"
+        if orphan.host:
+            reason += f"; it is on {orphan.host}"
+        operations.append(Operation("remove", orphan.service, orphan.role, reason))
     homes = homes or {}
-    return (*removed, *(_step(service, there.get(service.name), homes.get(service.name, "")) for service in project.services))
+    for service in project.services:
+        operations.append(_plan_service(service, by_name.get(service.name), homes.get(service.name, "")))
+    return tuple(operations)
 
 
-def _where(existing: Observed) -> str:
-    return f"; it is on {existing.host}" if existing.host else ""
-
-
-def _step(service: Service, existing: Observed | None, home: str) -> Operation:
+def _plan_service(service: Service, existing: Observed | None, placement: str) -> Operation:
     def step(kind: Kind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
 
     if existing is None:
-        return step("create", f"not created yet{f'; {home}' if home else ''}")
+        return step("create", f"not created yet; {placement}" if placement else "not created yet")
     if existing.state == "dead":
         return step("recreate", existing.problem or "left over from a failed removal")
     if not existing.is_recorded:
@@ -73,15 +77,20 @@ def _step(service: Service, existing: Observed | None, home: str) -> Operation:
             return step("start", "created but never started")
     if service.role == "client" and existing.exit_code == 0:
         return step("nothing", "finished")
-    return step("start", f"exited with code {existing.exit_code}" if existing.exit_code is not None else "exited")
+    if existing.exit_code is None:
+        return step("start", "exited")
+    return step("start", f"exited with code {existing.exit_code}")
 
 
 def rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
-    """The steps that undo exactly `done`, in reverse order. Recreated services are removed, since the old ones are gone."""
+    """Return the steps that undo exactly `done`, in reverse order.
+
+    Recreated services are removed, since the old ones are gone.
+    """
     opposite: dict[Kind, Kind] = {"create": "remove", "recreate": "remove", "start": "stop", "unpause": "pause"}
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
 
 
 def changes(operations: Iterable[Operation]) -> tuple[Operation, ...]:
-    """The operations that do something."""
+    """Return the operations that do something."""
     return tuple(step for step in operations if step.kind != "nothing")

@@ -1,4 +1,4 @@
-"""Asking services: many at once, and again until the time is up."""
+"""Helpers to query several services in parallel, and to poll until a timeout."""
 
 from __future__ import annotations
 
@@ -14,13 +14,16 @@ T = TypeVar("T")
 POLL = 0.2  # seconds between two checks of a condition that is waited for
 
 
-def each(items: Iterable[K], ask: Callable[[K], T]) -> tuple[dict[K, T], dict[K, VotesyncError]]:
-    """Query several services at once. Returns the answers, and the errors of the others, both in the order of `items`."""
+def each(items: Iterable[K], query: Callable[[K], T]) -> tuple[dict[K, T], dict[K, VotesyncError]]:
+    """Call `query` for all items in parallel. Return the results and the errors by item, both in the order of `items`."""
     from concurrent.futures import ThreadPoolExecutor
 
-    answers, errors, pool = {}, {}, ThreadPoolExecutor(8)
+    answers = {}
+    errors = {}
+    pool = ThreadPoolExecutor(8)
     try:
-        for item, future in [(item, pool.submit(ask, item)) for item in items]:
+        futures = [(item, pool.submit(query, item)) for item in items]
+        for item, future in futures:
             try:
                 answers[item] = future.result()
             except VotesyncError as error:
@@ -31,7 +34,7 @@ def each(items: Iterable[K], ask: Callable[[K], T]) -> tuple[dict[K, T], dict[K,
 
 
 def ticks(seconds: float, every: float = POLL) -> Iterator[None]:
-    """Run a `for` loop at once, and again after each pause until the time is up."""
+    """Yield immediately, then once per `interval` until `seconds` have passed. Use it as the head of a polling loop."""
     deadline = time.monotonic() + seconds
     yield
     while time.monotonic() < deadline:
@@ -40,5 +43,5 @@ def ticks(seconds: float, every: float = POLL) -> Iterator[None]:
 
 
 def wait_until(condition: Callable[[], object], seconds: float, every: float = POLL) -> bool:
-    """Wait until a condition is true; False if the time is up first."""
+    """Wait until a condition is true. Return False if it is still false after `seconds`."""
     return any(condition() for _ in ticks(seconds, every))

@@ -20,11 +20,11 @@ class Obstacle:
 
     @property
     def why(self) -> str:
-        """The reason that the first of them gives."""
+        """The reason that the first of these nodes gives."""
         return self.nodes[0].problem or self.nodes[0].get("why") or "no reason given"
 
     def __str__(self) -> str:
-        """What is being waited for."""
+        """Return what is being waited for."""
         names = ", ".join(node.service for node in self.nodes[:3]) + (" …" if len(self.nodes) > 3 else "")
         match self.lack:
             case "leader":
@@ -39,40 +39,45 @@ class Obstacle:
 
 
 def obstacles(nodes: Sequence[NodeStatus]) -> tuple[Obstacle, ...]:
-    """Why the cluster is not ready, most fundamental reason first; empty if it is."""
+    """Return the conditions that keep the cluster from being ready, the most basic first. Empty if it is ready."""
     leaders = {node.get("leader") for node in nodes} - {None}
-    lacking: dict[Lack, list[NodeStatus]] = {}
+    waiting: dict[Lack, list[NodeStatus]] = {condition: [] for condition in get_args(Lack)}
     for node in nodes:
-        if (lack := _lack(node.status, len(nodes), is_divided=len(leaders) > 1)) is not None:
-            lacking.setdefault(lack, []).append(node)
-    return tuple(Obstacle(lack, tuple(lacking[lack])) for lack in get_args(Lack) if lack in lacking)
+        condition = _first_unmet_condition(node.status, len(nodes), leaders_differ=len(leaders) > 1)
+        if condition is not None:
+            waiting[condition].append(node)
+    return tuple(Obstacle(condition, tuple(unready)) for condition, unready in waiting.items() if unready)
 
 
 def beyond_repair(nodes: Sequence[NodeStatus]) -> list[str]:
-    """The nodes with damaged journals, if too few others are left to elect a leader, who could repair them."""
+    """Return the nodes with damaged journals if too few others are left to elect a leader that could repair them."""
     if any(node.get("leader") is not None for node in nodes):
         return []
     damaged = [node.service for node in nodes if node.get("role") == "recovering"]
-    return damaged if 2 * (len(nodes) - len(damaged)) <= len(nodes) else []
+    intact = len(nodes) - len(damaged)
+    has_majority = 2 * intact > len(nodes)
+    return [] if has_majority else damaged
 
 
 def leader(nodes: Sequence[NodeStatus]) -> int | None:
-    """The leader that the nodes name, where they agree on one."""
+    """Return the leader if all nodes that answer name the same one, else None."""
     named = {node.get("leader") for node in nodes if node.status is not None}
     return next(iter(named)) if len(named) == 1 else None
 
 
-def _lack(status: Mapping[str, Any] | None, count: int, *, is_divided: bool) -> Lack | None:
+def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, leaders_differ: bool) -> Lack | None:
     if status is None:
         return "answer"
-    if "leader" not in status:  # a node that says no more than whether it is healthy
+    if "leader" not in status:  # a custom node reports only whether it is healthy
         return None if status.get("healthy") else "health"
     if status["leader"] is None:
         return "leader"
-    if is_divided:
+    if leaders_differ:
         return "agreement"
     peers = status.get("peers")
-    connected = sum(1 for peer in peers.values() if peer.get("connected")) if isinstance(peers, Mapping) else 0
-    if 2 * (connected + 1) <= count:
+    connected = 1  # the node itself
+    if isinstance(peers, Mapping):
+        connected += sum(1 for peer in peers.values() if peer.get("connected"))
+    if 2 * connected <= count:
         return "majority"
     return None if status.get("healthy") else "health"

@@ -13,11 +13,11 @@ from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import say
 
-REJOIN_SECONDS = 5.0  # after this, a node with new settings is taken to be unable to talk to those with the old ones
+REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be unable to talk to those with the old ones
 
 
 def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation]:
-    """The steps that recreate a healthy node. Nodes that are not votesync's own cannot say that they have caught up."""
+    """Return the steps that recreate a healthy node. Empty for custom nodes, which cannot report that they have caught up."""
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
     if not recreated or run.project.links is not None:
         return []
@@ -26,15 +26,16 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation
 
 
 def roll(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
-    """Carry out each step once all members have caught up. The time limit starts again with each node.
+    """Execute the steps one at a time, each after all members have caught up. The timeout applies to each node separately.
 
-    Raises: VotesyncError, and leaves the remaining nodes as they are.
+    Raises: VotesyncError. The remaining nodes are then left as they are.
     """
-    remaining, timeout = list(steps), run.deadline - time.monotonic()
+    remaining = list(steps)
+    timeout = run.deadline - time.monotonic()
     try:
-        while remaining and (members := _await_members(run, wait=wait)):
+        while remaining and (members := _wait_for_members(run, wait=wait)):
             leaders = {member.service for member in members if member.get("role") == "leader"}
-            remaining.sort(key=lambda step: step.service in leaders)
+            remaining.sort(key=lambda step: step.service in leaders)  # the leader last
             run.deadline = time.monotonic() + timeout
             run.carry_out([remaining.pop(0)])
     except VotesyncError:
@@ -46,35 +47,42 @@ def roll(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
         run.carry_out(remaining)
 
 
-def _await_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
-    """Wait until all members are healthy and have caught up, and return them; none if there is no point in waiting.
+def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
+    """Wait until all members are healthy and have caught up, and return them. Return () if waiting cannot help.
 
     Raises: TimedOut, and CommandFailed or EnvironmentFault if a node has exited.
     """
     recreated = {step.service for step in run.done if step.kind == "recreate"}
-    goal, give_up = None, time.monotonic() + REJOIN_SECONDS
+    target_round = None
+    give_up_at = time.monotonic() + REJOIN_SECONDS
     for _ in ticks(run.deadline - time.monotonic()):
-        members = _members(ask_nodes(run.engine, run.project, 5.0))
-        late = [member for member in members if not member.is_healthy]
-        is_cut_off = any(member.status and member.service in recreated for member in late)
-        if not late:
-            goal = goal or max(member.get("decided", 0) for member in members)  # fixed, since clients keep writing
-            if not (late := [member for member in members if member.get("decided", 0) < goal]):
+        members = _current_members(ask_nodes(run.engine, run.project, 5.0))
+        lagging = [member for member in members if not member.is_healthy]
+        is_cut_off = any(member.status and member.service in recreated for member in lagging)
+        if not lagging:
+            # The target is set only once, since clients keep writing.
+            target_round = target_round or max(member.get("decided", 0) for member in members)
+            lagging = [member for member in members if member.get("decided", 0) < target_round]
+            if not lagging:
                 return members
         if wait:
             run.check_alive("node")
             if run.is_upgrade or not is_cut_off:  # some settings, such as TLS, work only once all nodes have them
-                give_up = time.monotonic() + REJOIN_SECONDS
-        if time.monotonic() > give_up:
+                give_up_at = time.monotonic() + REJOIN_SECONDS
+        if time.monotonic() > give_up_at:
             return ()
-    reason = late[0].problem or late[0].get("why") or "it is still catching up"
+    reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
     raise TimedOut(
-        f"{late[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
+        f"{lagging[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
         "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/UPGRADES.md).",
     )
 
 
-def _members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:
-    """The nodes without those that have yet to be added to the cluster; all of them if none is healthy."""
-    peers = {peer for node in nodes if node.is_healthy for peer in node.get("peers", ())}
-    return [node for node in nodes if node.is_healthy or str(node.node) in peers] or nodes
+def _current_members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:
+    """Return the nodes, except those that have yet to be added to the cluster. If none is healthy, return all."""
+    peers = set[str]()
+    for node in nodes:
+        if node.is_healthy:
+            peers.update(node.get("peers", ()))
+    members = [node for node in nodes if node.is_healthy or str(node.node) in peers]
+    return members or nodes

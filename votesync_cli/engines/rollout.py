@@ -1,4 +1,4 @@
-"""How `up` executes a plan: step by step, until the cluster is ready, with a rollback after a failure."""
+"""Executes the steps of a plan, waits until the cluster is ready, and rolls back after a failure."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
 
-_ENVIRONMENT = EnvironmentFault.exit_code  # a node ends with the same: a full disk, a port that is taken
+_ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 
 
 @dataclass(slots=True)
 class Rollout:
-    """One run of `up` on an engine. `done` is what it has done so far; `deadline` is on the monotonic clock.
+    """One run of `up` on an engine. `done` lists the steps executed so far; `deadline` is on the monotonic clock.
 
-    `before_removal` is called with the name of each node that is about to be removed. `is_upgrade`: the nodes get another
-    version, and no setting that would keep new ones from talking to old ones.
+    `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
+    another version, but no setting that would keep new nodes from talking to old ones.
     """
 
     engine: Engine
@@ -38,7 +38,7 @@ class Rollout:
     is_upgrade: bool = False
 
     def carry_out(self, steps: Sequence[Operation]) -> None:
-        """Do these steps, in order.
+        """Execute these steps in order.
 
         Raises: VotesyncError.
         """
@@ -51,15 +51,17 @@ class Rollout:
                     if self.project.links is None:
                         hand_over(self.engine, self.project, step.service)
                     self.before_removal(step.service)
-                self._do(step)
+                self._execute_step(step)
 
-    def _do(self, step: Operation) -> None:
-        engine, project, name = self.engine, self.project, step.service
+    def _execute_step(self, step: Operation) -> None:
+        engine = self.engine
+        project = self.project
+        name = step.service
         if step.kind in {"remove", "recreate"}:
             engine.remove(project, name)
         match step.kind:
             case "create" | "recreate":
-                self.done.append(step)  # first: a create that fails half-way leaves something to remove
+                self.done.append(step)  # recorded first, because a failed create can leave something to remove
                 engine.create(project, project.service(name))
                 return
             case "start":
@@ -73,25 +75,25 @@ class Rollout:
         self.done.append(step)
 
     def _unpause(self, name: str) -> None:
-        """Resume a service, unless somebody else has done so since the plan was made.
+        """Resume a service, unless another process has done so since the plan was made.
 
         Raises: VotesyncError.
         """
         try:
             self.engine.unpause(self.project, name)
         except CommandFailed:
-            if not any((seen.service, seen.state) == (name, "running") for seen in self.engine.observe(self.project)):
+            if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
                 raise
 
     def await_ready(self) -> Sequence[NodeStatus]:
-        """Wait until the cluster is ready; returns what the nodes said last.
+        """Wait until the cluster is ready, and return the last status of its nodes.
 
-        Raises: CommandFailed where a node ended, CheckFailed where a majority lost part of their journals, TimedOut.
+        Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
         progress = ""
         for _ in ticks(self.deadline - time.monotonic()):
             nodes = ask_nodes(self.engine, self.project, 5.0)
-            if not (waiting := obstacles(nodes)):
+            if not (unmet := obstacles(nodes)):
                 return nodes
             self.check_alive("node")
             if damaged := beyond_repair(nodes):
@@ -101,26 +103,30 @@ class Rollout:
                     "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), continue with"
                     " what is left (`votesync recover`), or start over (`votesync up --fresh`). Neither deletes anything.",
                 )
-            if progress != str(waiting[0]):
-                progress = str(waiting[0])
+            if progress != str(unmet[0]):
+                progress = str(unmet[0])
                 say(f"Waiting for {progress} …")
-        reason = f" ({waiting[0].why.rstrip('.')})" if waiting[0].lack == "answer" else ""
+        reason = f" ({unmet[0].why.rstrip('.')})" if unmet[0].lack == "answer" else ""
         hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
         if all(node.get("leader") is None for node in nodes):
             hint += f" {RECOVER_HINT}"
         raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
 
     def check_alive(self, role: str) -> None:
-        """Check that no node of the compose file has ended, or that no client has failed.
+        """For the role "client", check that no client has failed. For "node", check that no other service has exited.
 
         Raises: CommandFailed, EnvironmentFault.
         """
-        wanted = {service.name for service in self.project.services if (service.role == "client") == (role == "client")}
+        checks_clients = role == "client"
+        wanted = {service.name for service in self.project.services if (service.role == "client") == checks_clients}
         for service in self.engine.observe(self.project):
-            if service.service in wanted and service.state in ENDED and (role != "client" or service.exit_code):
-                raise self._ended(service)
+            if service.service not in wanted or service.state not in ENDED:
+                continue
+            if checks_clients and not service.exit_code:
+                continue  # it has finished its work
+            raise self._exit_error(service)
 
-    def _ended(self, service: Observed) -> VotesyncError:
+    def _exit_error(self, service: Observed) -> VotesyncError:
         if service.starved:
             return EnvironmentFault(
                 f"{service.service} was killed: out of memory.",
@@ -131,23 +137,24 @@ class Rollout:
         lines = last_lines(self.engine, self.project, service.service)
         excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
         code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        problem = EnvironmentFault if service.exit_code == _ENVIRONMENT else CommandFailed
-        return problem(
+        is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE
+        error_class = EnvironmentFault if is_environment else CommandFailed
+        return error_class(
             f"{service.service} exited{code}. Its last lines:{excerpt}",
             "Fix the cause and run `votesync up` again; `votesync doctor` checks this machine.",
         )
 
     def undo(self, *, alone: bool) -> None:
-        """Undo this run in reverse order; `alone`: nothing of the project existed before, so the network is removed too."""
+        """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
         steps = rollback(self.done)
         if steps:
             say(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
-        undos: list[Callable[[], object]] = [partial(self._do, step) for step in steps]
+        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
         if alone:
-            undos.append(partial(self.engine.teardown, self.project))
-        for undo in undos:
+            actions.append(partial(self.engine.teardown, self.project))
+        for action in actions:
             try:
-                undo()
-            except VotesyncError as error:  # the rest is undone all the same
+                action()
+            except VotesyncError as error:  # continue with the remaining steps
                 say(f"Rollback: {error.message} {error.hint}")
         self.done = []

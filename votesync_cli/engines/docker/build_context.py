@@ -1,8 +1,8 @@
-"""The build context of the node image: a Dockerfile and the node's code, and the image name that follows from them.
+"""The build context of the node image (a Dockerfile and the node's code), and the image name that is derived from it.
 
-The context is complete: with it and a base image, `docker build` needs no network, so the project's directory can be copied
-to another machine. The image name contains a hash of the content and of the base image's name. An image of that name is up
-to date, and projects with different base images do not replace each other's.
+The context is complete: with it and a base image, `docker build` needs no network, so the project's directory can be copied to
+another machine. The image name contains a hash of the content and of the base image's name. An image of that name is up to
+date, and projects with different base images do not replace each other's.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ REPOSITORY = "votesync-node"
 CONTENT_LABEL = "io.votesync.content"
 NO_PYTHON = 78  # exit code of the build step that looks for a suitable Python
 
-_HERE = "@content@"
+_HASH_PLACEHOLDER = "@content@"
 
-# Some images have only `python3`, some only `python`, which may be 2.7 in an old image. The link makes `python` in the compose
-# file's commands mean the right one. PATH is written out because an imported image may have none to extend.
+# Some images have only `python3`, some only `python`, which may be 2.7 in an old image. The symlink makes `python` in the
+# compose file's commands mean the right one. PATH is written out because an imported image may have none to extend.
 _DOCKERFILE = f"""\
 # Written by votesync: the image of one node. Any image with Python 3.11 or newer will do as its base.
 ARG BASE_IMAGE=python:3.12-slim
@@ -41,7 +41,7 @@ RUN chmod -R a+rX /opt/votesync && \\
 ENV PATH=/opt/votesync/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \\
     PYTHONPATH=/opt/votesync PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 WORKDIR /opt/votesync
-LABEL {CONTENT_LABEL}="{_HERE}"
+LABEL {CONTENT_LABEL}="{_HASH_PLACEHOLDER}"
 USER 65534:65534
 ENTRYPOINT []
 CMD ["python", "-m", "node_runtime", "node"]
@@ -49,15 +49,15 @@ CMD ["python", "-m", "node_runtime", "node"]
 
 
 def context_files() -> dict[str, bytes]:
-    """The whole context, by path: the installed `node_runtime` and the Dockerfile, which contains their hash."""
+    """Return the whole context, by path: the installed `node_runtime` and the Dockerfile, which contains their hash."""
     files = node_sources()
     content = content_hash({**files, "Dockerfile": _DOCKERFILE.encode()})
-    files["Dockerfile"] = _DOCKERFILE.replace(_HERE, content).encode()
+    files["Dockerfile"] = _DOCKERFILE.replace(_HASH_PLACEHOLDER, content).encode()
     return files
 
 
 def content_hash(files: Mapping[str, bytes]) -> str:
-    """Twelve hex digits that identify these files; each file's length separates it from the next."""
+    """Return twelve hex digits that identify these files. Each file's length separates it from the next."""
     digest = hashlib.sha256()
     for path, data in sorted(files.items()):
         digest.update(f"{path}\0{len(data)}\0".encode() + data)
@@ -65,7 +65,7 @@ def content_hash(files: Mapping[str, bytes]) -> str:
 
 
 def labelled_content(files: Mapping[str, bytes]) -> str:
-    """The hash that the Dockerfile gives its image as a label, or "" where it gives none."""
+    """Return the content hash in the Dockerfile's LABEL line, or "" if there is none."""
     for line in files.get("Dockerfile", b"").decode(errors="replace").splitlines():
         if line.startswith(f"LABEL {CONTENT_LABEL}="):
             return line.partition("=")[2].strip('"')
@@ -73,16 +73,16 @@ def labelled_content(files: Mapping[str, bytes]) -> str:
 
 
 def image_name(base_image: str) -> str:
-    """The name for the image of this votesync on that base: `votesync-node:<hash of both>`."""
+    """Return the name for the image of this votesync on that base: `votesync-node:<hash of both>`."""
     return f"{REPOSITORY}:{content_hash({**context_files(), 'base': base_image.encode()})}"
 
 
 def write_context(directory: Path) -> None:
-    """Make `directory` hold the context and nothing else; files that are right already stay untouched.
+    """Write the context to `directory`, and delete all other files there. Files that are up to date are not rewritten.
 
-    Everybody may read the files whatever the umask says: the node in the container is another user.
+    The files are world-readable regardless of the umask, because the node in the container runs as another user.
 
-    Raises: EnvironmentFault where it cannot be written.
+    Raises: EnvironmentFault if it cannot be written.
     """
     files = context_files()
     with using(directory):
@@ -101,7 +101,7 @@ def write_context(directory: Path) -> None:
 
 
 def read_context(directory: Path) -> dict[str, bytes]:
-    """The files below `directory`, by relative path.
+    """Return the files below `directory`, by relative path.
 
     Raises: OSError.
     """
@@ -110,6 +110,6 @@ def read_context(directory: Path) -> dict[str, bytes]:
 
 
 def node_sources() -> dict[str, bytes]:
-    """The files of the installed `node_runtime`, by path."""
+    """Return the files of the installed `node_runtime`, by path."""
     package = Path(node_runtime.__file__).parent
     return {path.relative_to(package.parent).as_posix(): path.read_bytes() for path in sorted(package.rglob("*.py"))}

@@ -1,4 +1,4 @@
-"""The config hash that docker compose would label a service with. Only compose knows it, so it is asked where it is installed.
+"""Gets the config hash that docker compose would label a service with. Only compose can compute it, if it is installed.
 
 With any other value, a later `docker compose up` would recreate every container.
 """
@@ -11,21 +11,21 @@ from votesync_cli.programs import output_of
 from votesync_cli.project.services import ComposeProject
 
 COMPOSES = (("docker", "compose"), ("docker-compose",))
-_PATIENCE = 30.0  # seconds; compose v1 takes about one
+_TIMEOUT = 30.0  # seconds; compose v1 takes about one
 
 
 def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
-    """Service -> compose's hash, for each compose that is installed and understands the file, v2 first.
+    """Return compose's hash by service, once for each installed compose that understands the file, v2 first.
 
-    compose v1 hashes the image's id too, so ask after the image was built.
+    compose v1 hashes the image's id too, so call this after the image was built.
     """
     files = [word for file in project.files for word in ("-f", str(file))]
     project_options = ("-p", project.name, *files, "--project-directory", str(project.directory))
-    answers = [_ask((*compose, *project_options)) for compose in COMPOSES]
+    answers = [_query_hashes((*compose, *project_options)) for compose in COMPOSES]
     return [hashes for hashes in answers if hashes]
 
 
-def _ask(compose: tuple[str, ...]) -> dict[str, str]:
-    """Nothing where it is not installed, or stuck: then our own hash does."""
-    pairs = map(str.split, output_of([*compose, "config", "--hash=*"], _PATIENCE).splitlines())
+def _query_hashes(compose: tuple[str, ...]) -> dict[str, str]:
+    """Run `compose config --hash`. Return nothing if it is not installed or hangs; then votesync's own hash is used."""
+    pairs = map(str.split, output_of([*compose, "config", "--hash=*"], _TIMEOUT).splitlines())
     return {pair[0]: pair[1] for pair in pairs if len(pair) == 2}

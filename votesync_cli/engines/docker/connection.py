@@ -21,25 +21,27 @@ from votesync_cli.engines.docker.sdk_errors import LOCAL, translated
 from votesync_cli.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault
 
-_INTRODUCTION = 20.0  # seconds for an engine that is there to describe itself: Podman asks its helpers for their versions
-_ANY = "1.41"  # no version is needed to ask whether an engine is there
-_THIS_MACHINE = {None, "localhost", "127.0.0.1", "::1"}
-_LOGIN = 60  # seconds for ssh to log in, during which it may ask for a passphrase
-_PATIENCE = 120  # seconds for an answer, once the engine has given its first; a busy machine starts containers slowly
+_INFO_TIMEOUT = 20.0  # seconds for `docker info` after a successful ping: Podman asks its helpers for their versions
+_PING_API_VERSION = "1.41"  # any version works for a ping
+_LOCAL_HOSTS = {None, "localhost", "127.0.0.1", "::1"}
+_SSH_LOGIN_TIMEOUT = 60  # seconds; ssh may ask for a passphrase
+_REQUEST_TIMEOUT = 120  # seconds for each later request: a busy machine starts containers slowly
 
 NAMED_PIPE = "http+docker://localnpipe"  # what the SDK calls the address of a Docker Desktop on Windows
-_USUAL = "/var/run/docker.sock" if platform.IS_POSIX else r"\\.\pipe\docker_engine"
+_DEFAULT_ADDRESS = "/var/run/docker.sock" if platform.IS_POSIX else r"\\.\pipe\docker_engine"
 
 
 def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
-    """A connection (DOCKER_HOST, or the docker command's context), and what the engine says of itself; `timeout` in seconds.
+    """Connect to DOCKER_HOST or to the docker command's context. Return the client and the engine's `docker info`.
 
-    Raises: EnvironmentFault that says why there is none.
+    `timeout` is in seconds.
+
+    Raises: EnvironmentFault that says why the connection failed.
     """
     _check_config_file()
     address = engine_address()
     try:
-        with translated("answer", address=address or _USUAL):
+        with translated("answer", address=address or _DEFAULT_ADDRESS):
             api = _connect(address, timeout)
             info = api.info()
     except EnvironmentFault as error:
@@ -47,30 +49,32 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
             raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
         raise
     tolerate_failing_helpers(api)
-    api.timeout = _PATIENCE
+    api.timeout = _REQUEST_TIMEOUT
     return api, info
 
 
 def _connect(address: str, timeout: float) -> APIClient:
     if address.startswith("ssh://"):
-        return connect_over_ssh(address, version=_ANY, timeout=_LOGIN)
-    with docker.from_env(version=_ANY, timeout=math.ceil(timeout)).api as first:
-        first.get(f"{first.base_url}/_ping", timeout=first.timeout).close()
-    return docker.from_env(timeout=math.ceil(max(timeout, _INTRODUCTION))).api
+        return connect_over_ssh(address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
+    with docker.from_env(version=_PING_API_VERSION, timeout=math.ceil(timeout)).api as probe:
+        probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
+    return docker.from_env(timeout=math.ceil(max(timeout, _INFO_TIMEOUT))).api
 
 
 def says(info: Mapping[str, Any], feature: str) -> bool:
-    """Whether an engine says of itself that it has this: `rootless`, `selinux`, `userns`."""
-    if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 says it only here
+    """Return whether an engine's `docker info` reports this feature: `rootless`, `selinux`, `userns`."""
+    if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 reports it only here
         return True
     return any(feature in str(option) for option in info.get("SecurityOptions") or ())
 
 
 def other_machine() -> str:
-    """The address of the engine if it is on another machine, or ""."""
+    """Return the address of the engine if it is on another machine, or ""."""
     address = engine_address()
     parts = urlsplit(address)
-    return address if parts.scheme in {"ssh", "tcp", "http", "https"} and parts.hostname not in _THIS_MACHINE else ""
+    if parts.scheme in {"ssh", "tcp", "http", "https"} and parts.hostname not in _LOCAL_HOSTS:
+        return address
+    return ""
 
 
 def engine_address() -> str:
@@ -85,8 +89,10 @@ def engine_address() -> str:
         context = ContextAPI.get_context(name)
         if context is not None:
             return "" if context.name == "default" else str(context.Host or "")
-    way = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it" if name else "Run `docker context use default`"
-    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{way}, {LOCAL}.")
+    hint = "Run `docker context use default`"
+    if name:
+        hint = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it"
+    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{hint}, {LOCAL}.")
 
 
 def _check_config_file() -> None:

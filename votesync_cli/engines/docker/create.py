@@ -18,17 +18,17 @@ from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProjec
 UNLABELLED = "label=disable"
 HOST_USERS = "host"  # the `userns_mode` in which a container has the user ids of this machine
 SECOND = 1_000_000_000  # nanoseconds
-_KILLED = 137  # the exit code of SIGKILL
+_SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
-    """How an engine separates containers from the user's files, which the services have to write to.
+    """How an engine isolates containers from the user's files, which the services have to write to.
 
-    `rootless`: root in the container is the invoking user outside, and no other user in it can write to that user's
-    directories. So the services run as root. `selinux`: containers may only touch files that have a label for them, which
-    ours are not to get, since they are also the user's. `remaps_users` (userns-remap): no user in a container is the
-    invoking one, so the services keep the user ids of this machine.
+    `rootless`: root in the container is the invoking user outside, and no other container user can write to that user's
+    directories, so the services run as root. `selinux`: containers may only access files that are labelled for them. The
+    project's files also belong to the user and must not be relabelled, so labelling is disabled. `remaps_users` (userns-remap):
+    no container user is the invoking user, so the services use the host's user namespace.
     """
 
     rootless: bool = False
@@ -40,10 +40,8 @@ def create_request(
     project: ComposeProject, service: Service, isolation: Isolation, *, image_id: str, compose_hash: str
 ) -> dict[str, Any]:
     """Return the body of `POST /containers/create`."""
-    return {
+    request: dict[str, Any] = {
         "Image": service.image,
-        **({"Cmd": list(service.command)} if service.command else {}),
-        **({"WorkingDir": service.working_dir} if service.working_dir else {}),
         "Env": [f"{name}={value}" for name, value in service.environment.items()],
         "User": "0:0" if isolation.rootless else service.user,
         "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
@@ -51,13 +49,20 @@ def create_request(
         "StopTimeout": math.ceil(service.stop_grace_period),
         "HostConfig": _host_config(project, service, isolation),
         "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name]}}},
-        **({"Healthcheck": _health(service.healthcheck)} if service.healthcheck is not None else {}),
-        **({"Healthcheck": {"Test": ["NONE"]}} if service.disables_healthcheck else {}),
     }
+    if service.command:
+        request["Cmd"] = list(service.command)
+    if service.working_dir:
+        request["WorkingDir"] = service.working_dir
+    if service.disables_healthcheck:
+        request["Healthcheck"] = {"Test": ["NONE"]}
+    elif service.healthcheck is not None:
+        request["Healthcheck"] = _healthcheck_config(service.healthcheck)
+    return request
 
 
 def engine_path(project: ComposeProject, path: PurePath) -> str:
-    """Return a directory of this machine as the engine finds it.
+    """Return the path under which the engine sees a directory of this machine.
 
     Docker Desktop knows the drives of Windows. For an engine in WSL or elsewhere, COMPOSE_CONVERT_WINDOWS_PATHS=1 turns
     `C:\\lab` into `/c/lab`, as it does for docker compose.
@@ -68,30 +73,33 @@ def engine_path(project: ComposeProject, path: PurePath) -> str:
 
 
 def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:
-    name, _, retries = service.restart.partition(":")
+    restart_policy, _, retries = service.restart.partition(":")
     bindings: dict[str, list[dict[str, str]]] = {}
     for port in service.ports:
         binding = {"HostIp": port.host.strip("[]"), "HostPort": _host_ports(port)}
         bindings.setdefault(f"{port.target}/tcp", []).append(binding)
-    return {
+    config: dict[str, Any] = {
         "NetworkMode": labels.network_name(project),
-        # As a mount, not as a bind: a source that does not exist is then an error, not a new directory of root's.
+        # "Mounts", not "Binds": a missing source is then an error, instead of a new directory that belongs to root.
         "Mounts": [
             {"Type": "bind", "Source": engine_path(project, mount.source), "Target": mount.target, "ReadOnly": mount.read_only}
             for mount in service.volumes
         ],
         "Tmpfs": {path: options for path, _, options in (item.partition(":") for item in service.tmpfs)},
         "PortBindings": bindings,
-        "RestartPolicy": {"Name": name or "no", "MaximumRetryCount": int(retries) if retries.isdecimal() else 0},
+        "RestartPolicy": {"Name": restart_policy or "no", "MaximumRetryCount": int(retries) if retries.isdecimal() else 0},
         "ReadonlyRootfs": service.read_only,
         "Init": service.init,
         "CapDrop": list(service.cap_drop),
-        "SecurityOpt": _security(service, selinux=isolation.selinux),
+        "SecurityOpt": _security_options(service, selinux=isolation.selinux),
         "UsernsMode": service.userns_mode or (HOST_USERS if isolation.remaps_users else ""),
         "LogConfig": _log_config(service.logging),
-        **({"PidsLimit": service.pids_limit} if service.pids_limit is not None else {}),
-        **({"Memory": service.mem_limit} if service.mem_limit is not None else {}),
     }
+    if service.pids_limit is not None:
+        config["PidsLimit"] = service.pids_limit
+    if service.mem_limit is not None:
+        config["Memory"] = service.mem_limit
+    return config
 
 
 def _host_ports(port: Port) -> str:
@@ -109,15 +117,18 @@ def _log_config(logging: Logging | None) -> dict[str, Any]:
 
 
 def is_labelled(service: Service) -> bool:
-    """Whether the compose file says what SELinux is to do."""
+    """Return whether the service has an SELinux `label` option."""
     return any(option.startswith("label") for option in service.security_opt)
 
 
-def _security(service: Service, *, selinux: bool) -> list[str]:
-    return [*service.security_opt, *([UNLABELLED] if selinux and not is_labelled(service) else [])]
+def _security_options(service: Service, *, selinux: bool) -> list[str]:
+    options = list(service.security_opt)
+    if selinux and not is_labelled(service):
+        options.append(UNLABELLED)
+    return options
 
 
-def _health(check: Healthcheck) -> dict[str, Any]:
+def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
     return {
         "Test": ["CMD", *check.test] if check.test else [],
         "Interval": round(check.interval * SECOND),
@@ -130,42 +141,59 @@ def _health(check: Healthcheck) -> dict[str, Any]:
 def observed(
     project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Sequence[str] = ()
 ) -> Observed | None:
-    """What `inspect` says, as `Observed`; None for a container that is neither a node nor a client.
+    """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
 
-    `reachable`: containers' own addresses can be reached from here. `compose_hashes` are what docker compose would label
-    the service with now: a container that compose started with one of them is up to date.
+    `reachable` is True if the containers' own addresses can be reached from here. `compose_hashes` are the hashes that docker
+    compose would give the service now: a container that compose started with one of them is up to date.
     """
-    config, state = inspected["Config"], inspected["State"]
-    own_labels = config.get("Labels") or {}
-    service = next((item for item in project.services if item.name == own_labels.get(labels.SERVICE)), None)
-    environment = dict(item.partition("=")[::2] for item in config.get("Env") or ())
-    role = own_labels.get(labels.ROLE) or own_role(config.get("Cmd") or ()) or (service.role if service is not None else "")
-    identity = own_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
-    if not role or not identity.isdigit():
+    config = inspected["Config"]
+    state = inspected["State"]
+    container_labels = config.get("Labels") or {}
+    service = next((service for service in project.services if service.name == container_labels.get(labels.SERVICE)), None)
+    environment = container_environment(inspected)
+    role = container_labels.get(labels.ROLE) or own_role(config.get("Cmd") or ())
+    if not role and service is not None:
+        role = service.role
+    service_id = container_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
+    if not role or not service_id.isdigit():
         return None
-    config_hash = own_labels.get(labels.HASH, "")
+    config_hash = container_labels.get(labels.HASH, "")
     if not config_hash and service is not None and any(compose_hashes):
-        theirs = str(own_labels.get(labels.COMPOSE_HASH, ""))
-        config_hash = service.config_hash if theirs in compose_hashes else theirs
+        compose_hash = str(container_labels.get(labels.COMPOSE_HASH, ""))
+        config_hash = service.config_hash if compose_hash in compose_hashes else compose_hash
     status = str(state.get("Status", ""))
+    client_address = None
+    if role == "node":
+        client_address = _client_address(project, inspected, environment, reachable)
     return Observed(
-        service=str(own_labels.get(labels.SERVICE, "")),
+        service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
-        id=int(identity),
+        id=int(service_id),
         state="dead" if status == "removing" else status,
-        health=_health_word(state),
+        health=_health_status(state),
         config_hash=config_hash,
         pid=state.get("Pid") or None,
         container=str(inspected["Id"])[:12],  # as the docker command shows it
         exit_code=state.get("ExitCode") if status in ENDED else None,
-        client_address=_client_address(project, inspected, environment, reachable) if role == "node" else None,
-        starved=bool(state.get("OOMKilled")) and state.get("ExitCode") == _KILLED,
+        client_address=client_address,
+        starved=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
     )
 
 
-def _health_word(state: Mapping[str, Any]) -> str:
-    word = str((state.get("Health") or {}).get("Status", ""))
-    return "" if word == "none" or state.get("Status") not in {"running", "paused"} else word
+def container_environment(inspected: Mapping[str, Any]) -> dict[str, str]:
+    """Return the environment variables in the result of `inspect`."""
+    environment = {}
+    for entry in inspected["Config"].get("Env") or ():
+        name, _, value = entry.partition("=")
+        environment[name] = value
+    return environment
+
+
+def _health_status(state: Mapping[str, Any]) -> str:
+    health = str((state.get("Health") or {}).get("Status", ""))
+    if health == "none" or state.get("Status") not in {"running", "paused"}:
+        return ""
+    return health
 
 
 def _client_address(
@@ -177,6 +205,8 @@ def _client_address(
         host = binding.get("HostIp") or "127.0.0.1"
         if host in {"0.0.0.0", "::"}:
             host = "127.0.0.1"
-        return f"[{host}]:{binding['HostPort']}" if ":" in host else f"{host}:{binding['HostPort']}"
+        if ":" in host:  # IPv6
+            host = f"[{host}]"
+        return f"{host}:{binding['HostPort']}"
     address = ((network.get("Networks") or {}).get(labels.network_name(project)) or {}).get("IPAddress")
     return f"{address}:{port}" if reachable and address and port else None

@@ -15,7 +15,7 @@ from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
 from votesync_cli.engines.docker.connection import open_api, says
-from votesync_cli.engines.docker.create import Isolation, create_request, observed
+from votesync_cli.engines.docker.create import Isolation, container_environment, create_request, observed
 from votesync_cli.engines.docker.execute import ask_directly, ask_inside, run_in
 from votesync_cli.engines.docker.fitness import check_mounts, unfit
 from votesync_cli.engines.docker.image import ensure_images, find_image
@@ -26,11 +26,11 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject, Service
 
-_FREEZES = 10  # attempts at freezing a container; one fails while processes are being started in it
+_PAUSE_ATTEMPTS = 10  # freezing a container fails while processes are being started in it
 
 
-def _to_its_end(call: Callable[[], object]) -> None:
-    """Run a call that creates something. Ctrl-C is raised after it, so that what was created is known and can be undone."""
+def _run_uninterrupted(call: Callable[[], object]) -> None:
+    """Run a call that creates something. Ctrl-C is delayed until it returns, so that the result can be rolled back."""
     with ThreadPoolExecutor(1) as pool:
         pool.submit(call).result()
 
@@ -43,12 +43,12 @@ class DockerEngine(Engine):
     def __init__(
         self, api: APIClient, *, rootless: bool, own_kernel: bool, selinux: bool = False, remaps_users: bool = False
     ) -> None:
-        """`own_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
+        """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
         self._isolation = Isolation(rootless, selinux, remaps_users)
         self._api: Any = api  # the stubs have no types for much of it
         self.rootless = rootless
-        self._own_kernel = own_kernel
-        self._direct = False  # whether a node has answered without a command in its container
+        self._shares_kernel = own_kernel
+        self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
         self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
 
     @classmethod
@@ -59,11 +59,11 @@ class DockerEngine(Engine):
         """
         api, info = open_api(timeout)
         desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
-        own_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
+        shares_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
         return cls(
             api,
             rootless=says(info, "rootless"),
-            own_kernel=own_kernel,
+            own_kernel=shares_kernel,
             selinux=says(info, "selinux"),
             remaps_users=says(info, "name=userns"),
         )
@@ -72,7 +72,7 @@ class DockerEngine(Engine):
         self._api.close()
 
     def has_image(self, name: str) -> bool:
-        """Whether this image is there and need not be pulled."""
+        """Return whether this image exists locally."""
         return find_image(self._api, name) is not None
 
     def prepare(self, project: ComposeProject) -> None:
@@ -80,161 +80,170 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        self._refuse_namesake(project)
+        self._check_name_conflict(project)
         check_mounts(self._api, project)
-        if not self._summaries(project):
+        if not self._list_containers(project):
             for line in unfit(project, self._isolation):
                 say(line)
         ensure_images(self._api, project)
-        if not self._networks(project):
+        if not self._list_networks(project):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translated("create the network"):
-                _to_its_end(lambda: self._api.create_network(**network, check_duplicate=True))
+                _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create and start a service; if it cannot be started, its container is removed again.
 
-        Raises: CommandFailed where it exists already, EnvironmentFault.
+        Raises: CommandFailed if it exists already, EnvironmentFault.
         """
         image = find_image(self._api, service.image)
         if image is None:
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
             )
-        compose_hash = next(iter(self._hashes(project, service.name)), service.config_hash)
+        compose_hash = next(iter(self._get_compose_hashes(project, service.name)), service.config_hash)
         request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
         name = labels.container_name(project, service)
-        if self._summaries(project, [service.name]):
+        if self._list_containers(project, [service.name]):
             raise already_exists(service.name)
-        _to_its_end(lambda: self._create_and_start(request, name, service.name))
+        _run_uninterrupted(lambda: self._create_and_start(request, name, service.name))
 
     def start(self, project: ComposeProject, name: str) -> None:
-        self._act("start", project, name)
+        self._call_sdk("start", project, name)
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
-        self._act("stop", project, name, timeout=max(round(timeout), 1))
+        self._call_sdk("stop", project, name, timeout=max(round(timeout), 1))
 
     def kill(self, project: ComposeProject, name: str) -> None:
-        self._act("kill", project, name, signal="SIGKILL")
+        self._call_sdk("kill", project, name, signal="SIGKILL")
 
     def pause(self, project: ComposeProject, name: str) -> None:
-        """Freeze its processes; repeated if the kernel fails to, as happens with cgroup v1 under load."""
-        for _ in range(_FREEZES - 1):
+        """Freeze the service's processes. Retry if the kernel fails to, as happens with cgroup v1 under load."""
+        for _ in range(_PAUSE_ATTEMPTS - 1):
             with contextlib.suppress(NotFrozen):
-                return self._act("pause", project, name)
+                return self._call_sdk("pause", project, name)
             time.sleep(0.2)
-        return self._act("pause", project, name)
+        return self._call_sdk("pause", project, name)
 
     def unpause(self, project: ComposeProject, name: str) -> None:
-        self._act("unpause", project, name)
+        self._call_sdk("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        for summary in self._summaries(project, [name]):
+        for summary in self._list_containers(project, [name]):
             self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, and the network unless somebody else uses it."""
-        containers = self._all(project)
+        containers = self._list_all_containers(project)
         ours = [summary for summary in containers if labels.is_ours(project, summary)]
         removed = [str(summary["Names"][0]).lstrip("/") for summary in ours]
         for summary in ours:
             self._remove(str(summary["Id"]), labelled_service(summary))
-        for network in self._networks(project) if ours == containers else ():
+        if ours != containers:
+            return removed
+        for network in self._list_networks(project):
             with translated(f"remove the network {network['Name']}", ignore=[404]):
                 self._api.remove_network(network["Id"])
                 removed.append(str(network["Name"]))
         return removed
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
-        """All services of the project that exist, nodes first."""
-        services, reachable = [], self._own_kernel and not self.rootless
-        for summary in self._summaries(project):
+        """Return all services of the project that exist, nodes first."""
+        services = []
+        reachable = self._shares_kernel and not self.rootless
+        for summary in self._list_containers(project):
             name = labelled_service(summary)
-            hashes = [] if labels.HASH in (summary.get("Labels") or {}) else self._hashes(project, name)
+            hashes: Sequence[str] = ()
+            if labels.HASH not in (summary.get("Labels") or {}):  # docker compose started it
+                hashes = self._get_compose_hashes(project, name)
             with translated(f"inspect {name}", ignore=[404]):  # removed meanwhile
                 inspected = self._api.inspect_container(summary["Id"])
                 services.append(observed(project, inspected, reachable=reachable, compose_hashes=hashes))
-        return sorted(filter(None, services), key=lambda item: (item.role == "client", item.id, item.service))
+        return sorted(filter(None, services), key=lambda service: (service.role == "client", service.id, service.service))
 
     def logs(
         self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
-        def find() -> Mapping[Source, bool]:
+        def list_containers() -> Mapping[Source, bool]:
             return {
-                Source(labelled_service(item), str(item["Id"])): item.get("State") in {"running", "paused", "restarting"}
-                for item in self._summaries(project, names)
+                Source(labelled_service(summary), str(summary["Id"])): summary.get("State")
+                in {"running", "paused", "restarting"}
+                for summary in self._list_containers(project, names)
             }
 
-        logs = ContainerLogs(self._api, find)
+        logs = ContainerLogs(self._api, list_containers)
         yield from logs.follow(since) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return [line.line for line in read_log(self._api, Source(name, self._container(project, name)), tail=count)]
+        return [line.line for line in read_log(self._api, Source(name, self._container_id(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        return raw_log(self._api, Source(name, self._container(project, name)))
+        return raw_log(self._api, Source(name, self._container_id(project, name)))
 
     def run(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> Finished:
-        return run_in(self._api, self._container(project, name), name, command, stdin, timeout)
+        return run_in(self._api, self._container_id(project, name), name, command, stdin, timeout)
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
         """Ask a node's admin socket, directly or from inside its container.
 
-        Raises: CommandFailed where the node does not run or does not answer, TimedOut, EnvironmentFault.
+        Raises: CommandFailed if the node does not run or does not answer, TimedOut, EnvironmentFault.
         """
-        summary = self._summary(project, name)
+        summary = self._find_container(project, name)
         if summary.get("State") == "paused":
             raise fault_from_text("is paused", f"query {name}")
         container = str(summary["Id"])
-        if self._own_kernel and summary.get("State") == "running":
+        if self._shares_kernel and summary.get("State") == "running":
             with translated(f"inspect {name}"):
                 inspected = self._api.inspect_container(container)
-            environment = dict(item.partition("=")[::2] for item in inspected["Config"].get("Env") or ())
+            environment = container_environment(inspected)
             answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
             if answer is not None:
-                self._direct = True
+                self._has_direct_access = True
                 return answer
-            if self._direct:  # then it would have answered, and asking from inside would only take time
+            if self._has_direct_access:  # direct access works, so `docker exec` would fail too, only more slowly
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", "See `votesync ps`.")
         return ask_inside(lambda command: run_in(self._api, container, name, command, b"", timeout), name, request)
 
-    def _act(self, verb: str, project: ComposeProject, name: str, **options: object) -> None:
+    def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
         """Call the SDK's method of this name for a service's container."""
-        with translated(f"{verb} {name}"):
-            getattr(self._api, verb)(self._container(project, name), **options)
+        with translated(f"{method} {name}"):
+            getattr(self._api, method)(self._container_id(project, name), **options)
 
-    def _hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
-        """compose's hashes of a service, asked once for each state of the file: compose v1 takes a second."""
+    def _get_compose_hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
+        """Return compose's hashes of a service. They are cached for each state of the file, since compose v1 takes a second."""
         image = find_image(self._api, project.image) if project.services else None
-        key = project.name, project.file, (image or {}).get("Id"), *(item.config_hash for item in project.services)
+        key = project.name, project.file, (image or {}).get("Id"), *(service.config_hash for service in project.services)
         if key not in self._compose_hashes:
             self._compose_hashes[key] = compose_hashes(project)
         return [hashes[name] for hashes in self._compose_hashes[key] if name in hashes]
 
-    def _all(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
-        """Every container with the project's label, ours or not."""
+    def _list_all_containers(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
+        """Return every container with the project's label, including those that are not ours."""
         with translated("list the containers"):
             return list(self._api.containers(all=True, filters=labels.compose_filter(project)))
 
-    def _summaries(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
-        """The containers of these services, or of all; ours only."""
-        named = [item for item in self._all(project) if names is None or labelled_service(item) in names]
-        return [item for item in named if labels.is_ours(project, item) and not labels.is_oneoff(item)]
+    def _list_containers(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
+        """Return our containers for these services (default: all), as the engine lists them."""
+        matching = [
+            summary for summary in self._list_all_containers(project) if names is None or labelled_service(summary) in names
+        ]
+        return [summary for summary in matching if labels.is_ours(project, summary) and not labels.is_oneoff(summary)]
 
-    def _summary(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
-        """A service's container, as listed by the engine; a running one if there are several."""
-        containers = self._summaries(project, [name])
+    def _find_container(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
+        """Return a service's container, as listed by the engine; a running one if there are several."""
+        containers = self._list_containers(project, [name])
         if not containers:
             raise no_such_service(project, name)
-        return max(containers, key=lambda item: (item.get("State") in {"running", "paused"}, item.get("Created", 0)))
+        return max(containers, key=lambda summary: (summary.get("State") in {"running", "paused"}, summary.get("Created", 0)))
 
-    def _container(self, project: ComposeProject, name: str) -> str:
-        return str(self._summary(project, name)["Id"])
+    def _container_id(self, project: ComposeProject, name: str) -> str:
+        return str(self._find_container(project, name)["Id"])
 
-    def _refuse_namesake(self, project: ComposeProject) -> None:
-        for summary in self._all(project):
+    def _check_name_conflict(self, project: ComposeProject) -> None:
+        """Raise EnvironmentFault if a project with the same name runs from another directory."""
+        for summary in self._list_all_containers(project):
             other = labels.elsewhere(project, summary.get("Labels") or {})
             if other is not None:
                 raise EnvironmentFault(
@@ -256,6 +265,6 @@ class DockerEngine(Engine):
         with translated(f"remove {service}", ignore=GONE):
             self._api.remove_container(container, force=True, v=True)
 
-    def _networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
+    def _list_networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         with translated("list the networks"):
             return list(self._api.networks(filters=labels.compose_filter(project, f"{labels.NETWORK}=default")))

@@ -1,4 +1,4 @@
-"""Whether an engine fits a compose file: it has to see the mounted directories, and let the services write there."""
+"""Checks before `up` that the engine sees the mounted directories, and that the services can write to them."""
 
 from __future__ import annotations
 
@@ -14,26 +14,28 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject
 
 _NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
-_ROOT = {"", "0", "0:0", "root", "root:root"}
+_ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 
 
 def check_mounts(api: APIClient, project: ComposeProject) -> None:
     """Check that the engine sees the directories of the services, before an image is built.
 
-    It looks at them before it looks for the image of a new container, so it is asked for one whose image does not exist.
-    Podman looks for the image first, and complains later. Raises: EnvironmentFault.
+    Docker checks the mounts of a new container before its image, so this requests a container whose image does not exist.
+    Podman checks the image first, so its error about a mount comes only later.
+
+    Raises: EnvironmentFault.
     """
     sources = sorted({engine_path(project, mount.source) for service in project.services for mount in service.volumes})
-    mounts = [{"Type": "bind", "Source": source, "Target": f"/{place}"} for place, source in enumerate(sources)]
+    mounts = [{"Type": "bind", "Source": source, "Target": f"/{index}"} for index, source in enumerate(sources)]
     with translated("look at the project's directories"):
         try:
-            api.create_container_from_config({"Image": _NO_IMAGE, "HostConfig": {"Mounts": mounts}})  # type: ignore[no-untyped-call]  # nor do the stubs
+            api.create_container_from_config({"Image": _NO_IMAGE, "HostConfig": {"Mounts": mounts}})  # type: ignore[no-untyped-call]  # the stubs have no types for it
         except ImageNotFound:
             return
         except APIError as error:
             reason = recognized_fault(str(error.explanation), "look at the project's directories")
             if reason is None:
-                return  # nothing that concerns the directories
+                return  # the error is not about the directories
             if address := other_machine():
                 raise EnvironmentFault(
                     f"The Docker Engine at {address} is on another machine, which does not see {project.directory}.",
@@ -43,13 +45,13 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
 
 
 def unfit(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
-    """What plain `docker compose up` would stumble over in this file; votesync itself makes up for it."""
-    by_hand = f"Plain `docker compose up` could not write here: in {project.file.name}, "
-    user = next((service.user for service in project.services if service.user not in _ROOT), None)
+    """Yield a warning for each thing in the file that would break plain `docker compose up`. votesync works around them."""
+    prefix = f"Plain `docker compose up` could not write here: in {project.file.name}, "
+    user = next((service.user for service in project.services if service.user not in _ROOT_USERS), None)
     if isolation.rootless and user is not None:
-        yield f'{by_hand}change `user` from {user} to "0:0", which is you in a rootless engine.'
+        yield f'{prefix}change `user` from {user} to "0:0", which is you in a rootless engine.'
     if isolation.selinux and not all(map(is_labelled, project.services)):
-        yield f"{by_hand}add {UNLABELLED} to `security_opt`, because of SELinux."
+        yield f"{prefix}add {UNLABELLED} to `security_opt`, because of SELinux."
     if isolation.remaps_users and not all(service.userns_mode for service in project.services):
         yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
-        yield f"{by_hand}add `userns_mode: {HOST_USERS}` next to each `user`."
+        yield f"{prefix}add `userns_mode: {HOST_USERS}` next to each `user`."

@@ -30,13 +30,13 @@ from votesync_cli.project.services import Build, ComposeProject
 
 _BASE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
 _STEP = re.compile(r"Step (\d+/\d+) : (\S.*)")
-_MADE = re.compile(r"^ ---> ([0-9a-f]{12})$", re.MULTILINE)
+_CREATED_LAYER = re.compile(r"^ ---> ([0-9a-f]{12})$", re.MULTILINE)
 
 
 def ensure_images(api: APIClient, project: ComposeProject) -> None:
     """Make sure that the images of all services exist and are up to date.
 
-    Raises: EnvironmentFault where there is no fitting base image, or the engine cannot build.
+    Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
     builds = {service.image: service.build for service in project.services if service.build is not None}
     for image in dict.fromkeys(service.image for service in project.services):
@@ -48,7 +48,7 @@ def ensure_images(api: APIClient, project: ComposeProject) -> None:
 
 
 def _ensure_built(api: APIClient, image: str, build: Build) -> None:
-    content, labels = _wanted(build)
+    content, labels = _hash_and_labels(build)
     base = build.args.get("BASE_IMAGE", "")
     if base:
         existing = find_image(api, image)
@@ -66,15 +66,15 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
 
 
 def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
-    """What the engine knows about an image; None where it has none of that name."""
+    """Return the result of `docker image inspect`, or None if there is no such image."""
     image = None
     with translated(f"inspect the image {name}", ignore=[404]):
         image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
     return cast("Mapping[str, Any] | None", image)
 
 
-def _wanted(build: Build) -> tuple[str, dict[str, str]]:
-    """The hash of the context, and the labels to build with: a Dockerfile that votesync did not write has none for the hash."""
+def _hash_and_labels(build: Build) -> tuple[str, dict[str, str]]:
+    """Return the hash of the context, and the labels to build with. votesync's own Dockerfile sets its label itself."""
     context = build.context
     dockerfile = build.dockerfile or "Dockerfile"
     try:
@@ -86,17 +86,19 @@ def _wanted(build: Build) -> tuple[str, dict[str, str]]:
     if not (context / dockerfile).is_file():
         raise EnvironmentFault(f"The build context {context} has no {dockerfile}.", "Fix `build` in the compose file.")
     labelled = "" if build.dockerfile else labelled_content(files)
-    content = labelled or content_hash(files)
-    return content, {} if labelled else {CONTENT_LABEL: content}
+    if labelled:
+        return labelled, {}
+    content = content_hash(files)
+    return content, {CONTENT_LABEL: content}
 
 
 def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, content: str) -> bool:
-    """Whether the image has this content and this base; a base that is not on the machine cannot have changed."""
+    """Return whether the image has this content and this base; a base that is not on the machine cannot have changed."""
     if ((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL) != content:
         return False
     layers = (image.get("RootFS") or {}).get("Layers") or []
-    below = ((base or {}).get("RootFS") or {}).get("Layers") or []
-    return bool(layers[: len(below)] == below)
+    base_layers = ((base or {}).get("RootFS") or {}).get("Layers") or []
+    return bool(layers[: len(base_layers)] == base_layers)
 
 
 def _ensure_present(api: APIClient, name: str, hint: str) -> None:
@@ -109,29 +111,29 @@ def _ensure_present(api: APIClient, name: str, hint: str) -> None:
 
 def _pull(api: APIClient, name: str, hint: str) -> None:
     repository, tag = parse_repository_tag(name)
-    done: set[str] = set()
+    complete_layers: set[str] = set()
     try:
         for event in api.pull(repository, tag=tag or "latest", stream=True, decode=True):
             if "error" in event:
-                raise _no_image(name, str(event["error"]), hint)
+                raise _pull_error(name, str(event["error"]), hint)
             if event.get("status") == "Pull complete":
-                done.add(str(event.get("id")))
-                say(f"Pulling {name}: {len(done)} layers")
+                complete_layers.add(str(event.get("id")))
+                say(f"Pulling {name}: {len(complete_layers)} layers")
     except Exception as error:
         if not is_sdk_failure(error):
             raise
-        raise _no_image(name, str(getattr(error, "explanation", None) or error), hint) from None
+        raise _pull_error(name, str(getattr(error, "explanation", None) or error), hint) from None
 
 
-def _no_image(name: str, reason: str, hint: str) -> VotesyncError:
-    shown = re.sub(r'^(?:Get|Head) "\S+": ', "", " ".join(reason.split())).rstrip(".")
-    missing = EnvironmentFault(f"The image {name} is not on this machine and cannot be pulled: {shown}.", hint)
+def _pull_error(name: str, reason: str, hint: str) -> VotesyncError:
+    short_reason = re.sub(r'^(?:Get|Head) "\S+": ', "", " ".join(reason.split())).rstrip(".")
+    missing = EnvironmentFault(f"The image {name} is not on this machine and cannot be pulled: {short_reason}.", hint)
     return recognized_fault(reason, f"pull {name}") or missing
 
 
 def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -> None:
     is_ours = not labels  # votesync's Dockerfile has its label, and needs nothing but the base image, which is there by now
-    how: dict[str, Any] = {
+    options: dict[str, Any] = {
         "path": str(build.context),
         "tag": name,
         "buildargs": dict(build.args),
@@ -140,35 +142,36 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
         "target": build.stage or None,
         "network_mode": build.network or ("none" if is_ours else None),
     }
-    logins = without_logins(api) if is_ours and build.args.get("BASE_IMAGE") else contextlib.nullcontext()
+    needs_no_login = is_ours and build.args.get("BASE_IMAGE")
+    logins = without_logins(api) if needs_no_login else contextlib.nullcontext()
     output = ""
     with translated("build the image"), logins:
-        for event in api.build(**how, rm=True, forcerm=True, decode=True):
+        for event in api.build(**options, rm=True, forcerm=True, decode=True):
             text = str(event.get("stream", ""))
             output += text
             if step := _STEP.match(text):
                 say(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
             if "error" in event:
-                _remove_half(api, output)
-                raise _build_fault(str(event["error"]), output, build)
+                _remove_partial_layers(api, output)
+                raise _build_error(str(event["error"]), output, build)
 
 
-def _remove_half(api: APIClient, output: str) -> None:
+def _remove_partial_layers(api: APIClient, output: str) -> None:
     """Remove the layers that a failed build has left, last first; `docker images` would list them as <none>.
 
     Neither the base image nor the layers of earlier builds are removed, and nothing that is in use.
     """
     for step in reversed(re.split(r"^Step \d+/\d+ : ", output, flags=re.MULTILINE)[1:-1]):
-        made = _MADE.findall(step)
-        if not made or step[:4].upper() == "FROM" or "\n ---> Using cache\n" in step:
+        layers = _CREATED_LAYER.findall(step)
+        if not layers or step[:4].upper() == "FROM" or "\n ---> Using cache\n" in step:
             return
         try:
-            api.remove_image(made[-1], noprune=True)
+            api.remove_image(layers[-1], noprune=True)
         except (DockerException, OSError):
-            return  # why the build failed is what matters
+            return  # the error of the build matters more
 
 
-def _build_fault(error: str, output: str, build: Build) -> VotesyncError:
+def _build_error(error: str, output: str, build: Build) -> VotesyncError:
     base = build.args.get("BASE_IMAGE") or "its base"
     if f"non-zero code: {NO_PYTHON}" in error:
         return EnvironmentFault(f"The image {base} has no Python 3.11 or newer.", f"{_BASE_HINT}.")

@@ -34,17 +34,17 @@ _COMPOSE = "2.0.0"
 
 
 def container_name(project: ComposeProject, service: Service) -> str:
-    """The name that compose v2 would give."""
+    """Return the name that compose v2 would give."""
     return f"{project.name}-{service.name}-1"
 
 
 def network_name(project: ComposeProject) -> str:
-    """The name of the project's one network, the same in both composes."""
+    """Return the name of the project's network, which is the same in compose v1 and v2."""
     return f"{project.name}_default"
 
 
 def container_labels(project: ComposeProject, service: Service, *, compose_hash: str, image_id: str) -> dict[str, str]:
-    """All labels of a service's container. Labels from the file cannot override the project's."""
+    """Return all labels of a service's container. Labels from the file cannot override the project's."""
     return {
         **service.labels,
         PROJECT: project.name,
@@ -54,7 +54,7 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
         COMPOSE_HASH: compose_hash,
         WORKING_DIR: str(project.directory.resolve()),
         CONFIG_FILES: str(project.file.resolve()),
-        DEPENDS_ON: ",".join(f"{name}:{how}:false" for name, how in service.depends_on.items()),
+        DEPENDS_ON: ",".join(f"{name}:{condition}:false" for name, condition in service.depends_on.items()),
         IMAGE: image_id,
         VERSION: _COMPOSE,
         **own_labels(service),
@@ -62,24 +62,24 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
 
 
 def own_labels(service: Service) -> dict[str, str]:
-    """What votesync says of a service, on one host or in a swarm."""
+    """Return votesync's own labels for a service, which are the same on one host and in a swarm."""
     return {ROLE: service.role, ID: str(service.id), HASH: service.config_hash}
 
 
 def network_labels(project: ComposeProject) -> dict[str, str]:
-    """The network's labels: only compose's, since compose v1 complains about any others."""
+    """Return the network's labels: only compose's, since compose v1 complains about any others."""
     return {PROJECT: project.name, NETWORK: "default", VERSION: _COMPOSE}
 
 
 def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:
-    """The filter for `GET /containers/json` and its like."""
+    """Return the filter for `GET /containers/json` and similar requests."""
     return {"label": [f"{PROJECT}={project.name}", *more]}
 
 
 def elsewhere(project: ComposeProject, labels: Mapping[str, str]) -> Path | None:
-    """The other directory that a container was started from, or None where it was this one.
+    """Return the directory that a container was started from, or None if that is the project's own.
 
-    A directory that does not exist any more was moved: its cluster belongs to whoever has the project now.
+    A directory that no longer exists was moved, so its containers belong to the project that now has the name.
     """
     text = labels.get(WORKING_DIR, "")
     if not text or not Path(text).is_dir():
@@ -89,19 +89,19 @@ def elsewhere(project: ComposeProject, labels: Mapping[str, str]) -> Path | None
 
 
 def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
-    """Whether a container, as the engine's list shows it, belongs to this project and to votesync."""
+    """Return whether a container, as the engine's list shows it, belongs to this project and to votesync."""
     labels = summary.get("Labels") or {}
     if elsewhere(project, labels) is not None:
         return False
-    named = labels.get(SERVICE) in {service.name for service in project.services}
-    return ROLE in labels or named or "node_runtime" in str(summary.get("Command", "")).split()
+    is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
+    return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
 
 
 def is_oneoff(summary: Mapping[str, Any]) -> bool:
-    """Whether it was started by `docker-compose run`: not a service, but `down` removes it."""
+    """Return whether a container was started by `docker-compose run`. It is not a service, but `down` removes it."""
     return bool((summary.get("Labels") or {}).get(ONEOFF) == "True")
 
 
 def labelled_service(summary: Mapping[str, Any]) -> str:
-    """The service of a container, from the engine's list."""
+    """Return the service of a container, from the engine's list."""
     return str((summary.get("Labels") or {}).get(SERVICE, ""))

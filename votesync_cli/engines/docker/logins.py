@@ -1,4 +1,4 @@
-"""Logins to registries, from ~/.docker/config.json. A credential helper that is missing or fails stops nothing.
+"""Registry logins from ~/.docker/config.json. A credential helper that is missing or fails is skipped.
 
 Public images need no login, and a pull that does need one fails with the registry's own message.
 """
@@ -16,7 +16,7 @@ from docker.errors import DockerException
 
 from votesync_cli.progress import say
 
-# A helper may also print something that is no JSON, or JSON of another form.
+# A helper may also print invalid JSON, or JSON of an unexpected shape.
 _HELPER_ERRORS = (DockerException, StoreError, ValueError, LookupError, TypeError, AttributeError)
 
 
@@ -57,7 +57,7 @@ class _Logins(AuthConfig):
 
 
 def tolerate_failing_helpers(api: Any) -> None:
-    """Let a client go on without a login where a credential helper fails. The SDK has no public way to set its logins."""
+    """Make a client continue without a login if a credential helper fails. The SDK has no public way to set its logins."""
     api._auth_configs = _Logins(dict(api._auth_configs))
 
 

@@ -1,10 +1,10 @@
-"""Container logs: what was written so far, in order of time, then new lines until all containers have ended.
+"""Reads container logs: the existing lines in order of time, then new lines until all containers have exited.
 
-Following a log through the Docker Engine has four traps. A stream can end while its container still runs, or stay open
-after the container has ended. It does not resume when the container is started again. A line over 16 KiB comes in
-pieces, each with a timestamp. And when the log is rotated, the first lines of the new file can come twice. So this checks
-regularly which containers run, reopens or closes streams, joins pieces, and returns no line twice. Podman's times have whole
-seconds, so it takes more than the time to know a line again.
+Following a log through the Docker Engine has four pitfalls. A stream can end while its container still runs, or stay open after
+the container has exited. It does not resume when the container is started again. A line over 16 KiB arrives in chunks, each
+with a timestamp. And when the log is rotated, the first lines of the new file can arrive twice. So this module regularly checks
+which containers run, reopens or closes streams, joins chunks, and drops duplicates. Podman's timestamps have whole seconds, so
+the time alone does not identify a line.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from votesync_cli.engines.docker.sdk_errors import GONE, translated
 from votesync_cli.errors import VotesyncError
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
-_LOOK = 0.5  # seconds between two checks which containers run
+_CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
 GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
-_REOPEN = 0.2  # seconds before a stream that ended too early is reopened
-_PIECE = 256 * 1024
-_REMEMBERED = 20_000  # lines of a stream that are recognized if they come again
+_REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
+_CHUNK_BYTES = 256 * 1024
+_RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
 class Source(NamedTuple):
@@ -43,35 +43,41 @@ class Source(NamedTuple):
 
 
 class Bookmark:
-    """How far a log was read: when its last line was written, and all that was written at that time."""
+    """How far a log was read: the time of the last line, and the hashes of all lines with that time."""
 
     def __init__(self, since: float | None = None) -> None:
         self._since = since or 0.0
-        self._at = 0.0
+        self._last_time = 0.0
         self._seen: Counter[int] = Counter()  # hashes of lines
 
     @property
     def since(self) -> float | None:
-        """From when on to read, in Unix seconds: a bit too early, since times are rounded."""
-        return max(self._since, self._at - 2e-6) or None
+        """The time to resume reading from, in Unix seconds. It is slightly early, because timestamps are rounded."""
+        return max(self._since, self._last_time - 2e-6) or None
 
     def unread(self, lines: Iterable[LogLine]) -> Iterator[LogLine]:
-        """Those that were not read before. Only the beginning is filtered, so that none is lost if the clock is set back."""
-        last, seen, is_new = self._at, self._seen.copy(), False
+        """Yield the lines that were not read before. Only the start is filtered, so none is lost if the clock is set back."""
+        last_time = self._last_time
+        seen = self._seen.copy()
+        is_new = False
         for line in lines:
-            if not is_new and (line.ts < last or (line.ts == last and seen[hash(line.line)])):
-                seen[hash(line.line)] -= line.ts == last
-                continue
-            is_new = True
-            if line.ts != self._at:
-                self._at, self._seen = line.ts, Counter()
+            if not is_new:
+                if line.ts < last_time:
+                    continue
+                if line.ts == last_time and seen[hash(line.line)]:
+                    seen[hash(line.line)] -= 1
+                    continue
+                is_new = True
+            if line.ts != self._last_time:
+                self._last_time = line.ts
+                self._seen = Counter()
             self._seen[hash(line.line)] += 1
             yield line
 
 
 def without_repeats(lines: Iterable[LogLine]) -> Iterator[LogLine]:
     """Skip the lines that Docker 20.10 sends again after a rotation. They have their old time and their old text."""
-    recent: deque[int] = deque(maxlen=_REMEMBERED)
+    recent: deque[int] = deque(maxlen=_RECENT_LINES)
     previous_time = 0.0
     for line in lines:
         identity = hash((line.ts, line.line))
@@ -87,10 +93,11 @@ def without_repeats(lines: Iterable[LogLine]) -> Iterator[LogLine]:
 def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
     """Join the engine's frames to lines.
 
-    A frame is `<timestamp> <text>`, and ends with a newline if it is a line's last piece. All pieces of a line have the same
+    A frame is `<timestamp> <text>`, and ends with a newline if it is a line's last chunk. All chunks of a line have the same
     timestamp.
     """
-    line, ts = b"", 0.0
+    line = b""
+    ts = 0.0
     for frame in frames:
         stamp, _, text = frame.partition(b" ")
         try:
@@ -105,13 +112,15 @@ def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
         yield LogLine(service, line.decode(errors="replace"), ts)
 
 
-def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None = None, **part: Any) -> Iterator[LogLine]:
-    """The lines of a container, `since` a moment or the `tail` of them; none if it is gone.
+def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None = None, **options: Any) -> Iterator[LogLine]:
+    """Yield the lines of a container, or none if it is gone. `options` are the SDK's `since` or `tail`.
 
-    With `streams`, new lines follow, and the stream is put there for another thread to close. Raises: EnvironmentFault.
+    With `streams`, the log is followed, and its stream is stored there so that another thread can close it.
+
+    Raises: EnvironmentFault.
     """
     with translated(f"read the log of {source.service}", ignore=GONE):
-        stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **part)
+        stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **options)
         if streams is not None:
             streams[source] = stream
         try:
@@ -122,91 +131,101 @@ def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None =
 
 
 def raw_log(api: APIClient, source: Source) -> Iterator[bytes]:
-    """All that a container wrote, without timestamps. The SDK's own reader returns single lines and is ten times slower.
+    """Yield a container's whole log without timestamps. The SDK's own reader returns single lines and is ten times slower.
 
     Raises: EnvironmentFault.
     """
     url = f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
-    asked = {"stdout": 1, "stderr": 1}
-    what = f"read the log of {source.service}"
-    with translated(what), api.get(url, params=asked, stream=True, timeout=api.timeout) as answer:
-        _check_status(answer)
-        yield from unframed(answer.iter_content(_PIECE))
+    params = {"stdout": 1, "stderr": 1}
+    action = f"read the log of {source.service}"
+    with translated(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:
+        _check_status(response)
+        yield from unframed(response.iter_content(_CHUNK_BYTES))
 
 
-def _check_status(answer: Response) -> None:
-    """Raise the SDK's error for an answer that is one, which has the engine's explanation."""
+def _check_status(response: Response) -> None:
+    """If the response is an error, raise the SDK's exception, which contains the engine's explanation."""
     try:
-        answer.raise_for_status()
+        response.raise_for_status()
     except HTTPError as error:
         create_api_error_from_http_exception(error)
 
 
-def unframed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def unframed(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Remove the frame headers from a stream: a byte for stdout or stderr, three zeros, four bytes for the size.
 
     A container with a terminal (`tty: true`) has no frames; its output is passed on as it is.
     """
-    rest, is_framed = b"", True
-    for piece in pieces:
-        data, at, bodies = rest + piece, 0, []
-        while len(data) - at >= 8 and (is_framed := is_framed and data[at + 1 : at + 4] == b"\0\0\0"):
-            end = at + 8 + int.from_bytes(data[at + 4 : at + 8], "big")
+    rest = b""
+    is_framed = True
+    for chunk in chunks:
+        data = rest + chunk
+        offset = 0
+        bodies = []
+        while is_framed and len(data) - offset >= 8:
+            if data[offset + 1 : offset + 4] != b"\0\0\0":
+                is_framed = False
+                break
+            end = offset + 8 + int.from_bytes(data[offset + 4 : offset + 8], "big")
             if end > len(data):
                 break
-            bodies.append(data[at + 8 : end])
-            at = end
+            bodies.append(data[offset + 8 : end])
+            offset = end
         if not is_framed:
-            bodies, at = [*bodies, data[at:]], len(data)
-        rest = data[at:]
+            bodies.append(data[offset:])
+            offset = len(data)
+        rest = data[offset:]
         yield b"".join(bodies)
 
 
 class ContainerLogs:
     """Reads the logs of a project's containers, and follows each in a separate thread.
 
-    `find` lists the containers that exist, and whether each of them runs.
+    `list_containers` returns the existing containers, and whether each of them runs.
     """
 
-    def __init__(self, api: APIClient, find: Callable[[], Mapping[Source, bool]]) -> None:
+    def __init__(self, api: APIClient, list_containers: Callable[[], Mapping[Source, bool]]) -> None:
         self._api = api
-        self._find = find
+        self._list_containers = list_containers
         self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
         self._stop = threading.Event()
         self._sources: Mapping[Source, bool] = {}
-        self._read_to: dict[Source, Bookmark] = {}
+        self._bookmarks: dict[Source, Bookmark] = {}
         self._readers: dict[Source, threading.Thread] = {}
-        self._streams: dict[Source, Any] = {}  # those that follow
+        self._streams: dict[Source, Any] = {}  # the streams that are being followed
 
     def history(self, since: float | None) -> Iterator[LogLine]:
-        """What was written until now, merged by time, in constant memory."""
-        self._read_to = {source: Bookmark(since) for source in sorted(self._find())}
-        return heapq.merge(*map(self._unread, self._read_to), key=lambda line: line.ts)
+        """Return the lines written so far, merged by time, in constant memory."""
+        self._bookmarks = {source: Bookmark(since) for source in sorted(self._list_containers())}
+        return heapq.merge(*map(self._unread, self._bookmarks), key=lambda line: line.ts)
 
     def follow(self, since: float | None) -> Iterator[LogLine]:
-        """What was written since, then what comes, until all containers have ended and none is started again.
+        """Yield the lines after `since`, then new ones, until all containers have exited and none is restarted.
 
         Raises: EnvironmentFault.
         """
         give_up = 0.0
         try:
             yield from self.history(since)
-            while self._look() or not self._queue.empty() or time.monotonic() < give_up:
+            while self._update_readers() or not self._queue.empty() or time.monotonic() < give_up:
                 if any(self._sources.values()):
                     give_up = time.monotonic() + GRACE
-                yield from self._arrived()
+                yield from self._receive_lines()
         finally:
             self._stop.set()
             for stream in list(self._streams.values()):
                 _close(stream)
 
-    def _look(self) -> bool:
-        """Check which containers run, and start reading those that are not being read; returns whether any still is."""
-        self._sources = self._find()
+    def _update_readers(self) -> bool:
+        """Start a reader for each container that needs one, and close the streams of exited ones.
+
+        Return whether a reader is still active.
+        """
+        self._sources = self._list_containers()
         for source, is_running in self._sources.items():
             reader = self._readers.get(source)
             if reader is None or (is_running and not reader.is_alive()):
-                self._read_to.setdefault(source, Bookmark())
+                self._bookmarks.setdefault(source, Bookmark())
                 self._readers[source] = threading.Thread(
                     target=self._read, args=[source], name=f"docker-logs-{source.service}", daemon=True
                 )
@@ -216,12 +235,12 @@ class ContainerLogs:
                 _close(self._streams.pop(source, None))
         return any(reader.is_alive() for reader in self._readers.values())
 
-    def _arrived(self) -> Iterator[LogLine]:
-        """The lines that arrive until the next check."""
-        until = time.monotonic() + _LOOK
-        while (left := until - time.monotonic()) > 0:
+    def _receive_lines(self) -> Iterator[LogLine]:
+        """Yield the lines that arrive until the next check."""
+        deadline = time.monotonic() + _CHECK_INTERVAL
+        while (remaining := deadline - time.monotonic()) > 0:
             with contextlib.suppress(queue.Empty):
-                item = self._queue.get(timeout=left)
+                item = self._queue.get(timeout=remaining)
                 if isinstance(item, VotesyncError):
                     raise item
                 yield item
@@ -237,12 +256,12 @@ class ContainerLogs:
                         return
                 if not is_running:
                     return
-                self._stop.wait(_REOPEN)
+                self._stop.wait(_REOPEN_DELAY)
         except VotesyncError as error:
             self._put(error)
 
     def _unread(self, source: Source, *, follow: bool = False) -> Iterator[LogLine]:
-        bookmark = self._read_to[source]
+        bookmark = self._bookmarks[source]
         return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
 
     def _put(self, item: LogLine | VotesyncError) -> None:

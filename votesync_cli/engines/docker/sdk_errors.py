@@ -17,24 +17,38 @@ from docker.errors import DockerException
 from node_runtime import platform
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 
-LOCAL = "or run without Docker: --engine local" if platform.IS_POSIX else "or use votesync in WSL, where it needs no Docker"
+# The end of many hints.
+LOCAL = "or run without Docker: --engine local"
+if not platform.IS_POSIX:
+    LOCAL = "or use votesync in WSL, where it needs no Docker"
 
-# How to start the engine, what it listens on, how to join its group, how to restart it.
-_WAYS = (
-    "sudo systemctl start docker, or open Docker Desktop",
-    "socket",
-    "sudo usermod -aG docker $USER",
-    "sudo systemctl restart docker",
-)
-_WAYS_ON_WINDOWS = (
-    "open Docker Desktop",
-    "named pipe",
-    "net localgroup docker-users %USERNAME% /add, as an administrator",
-    "in Docker Desktop",
-)
-GONE = (404, 409)  # HTTP statuses of a container: it does not exist, or somebody is removing it just now
+GONE = (404, 409)  # HTTP statuses for a container that does not exist or is being removed
 _LIBRARIES = frozenset({"docker", "requests", "urllib3"})
-_NO_FILE, _DENIED = 2, 5  # error codes of Windows
+_ERROR_FILE_NOT_FOUND = 2  # error codes of Windows
+_ERROR_ACCESS_DENIED = 5
+
+
+class _PlatformHints(NamedTuple):
+    """The parts of messages about the Docker Engine that depend on the operating system."""
+
+    start: str
+    endpoint: str  # what the engine listens on
+    join_group: str
+    restart: str
+
+
+_POSIX_HINTS = _PlatformHints(
+    start="sudo systemctl start docker, or open Docker Desktop",
+    endpoint="socket",
+    join_group="sudo usermod -aG docker $USER",
+    restart="sudo systemctl restart docker",
+)
+_WINDOWS_HINTS = _PlatformHints(
+    start="open Docker Desktop",
+    endpoint="named pipe",
+    join_group="net localgroup docker-users %USERNAME% /add, as an administrator",
+    restart="in Docker Desktop",
+)
 
 
 class NotFrozen(EnvironmentFault):
@@ -42,7 +56,7 @@ class NotFrozen(EnvironmentFault):
 
 
 class _Translation(NamedTuple):
-    """A sentence of the Docker Engine, and the error that it becomes; message and hint may use the pattern's groups."""
+    """A pattern for an error text of the Docker Engine, and the error that it becomes. The texts may use its groups."""
 
     pattern: str
     message: str
@@ -93,7 +107,7 @@ _TRANSLATIONS = (
     ),
     _Translation(
         r"invalid mount path: '(?P<path>[A-Z]:[^']*)' mount path must be absolute",
-        "The Docker Engine does not know paths of Windows such as {path}.",
+        "The Docker Engine does not support Windows paths such as {path}.",
         "Use Docker Desktop, or set COMPOSE_CONVERT_WINDOWS_PATHS=1 for an engine that finds drive C: at /c.",
     ),
     _Translation(
@@ -123,8 +137,8 @@ _TRANSLATIONS = (
         f"Set it to something like unix:///var/run/docker.sock, or unset it, {LOCAL}.",
     ),
     _Translation(
-        r"minimum memory limit allowed is (?P<least>\w+)",
-        "The compose file gives a service less memory than the minimum of {least}.",
+        r"minimum memory limit allowed is (?P<minimum>\w+)",
+        "The compose file gives a service less memory than the minimum of {minimum}.",
         "Raise its `mem_limit`.",
     ),
     _Translation(
@@ -142,7 +156,7 @@ _TRANSLATIONS = (
 
 
 def recognized_fault(text: str, action: str) -> VotesyncError | None:
-    """The error for a sentence of the engine that we know; None for any other."""
+    """Return the error for a known error text of the engine, or None for any other text."""
     for translation in _TRANSLATIONS:
         match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
         if match:
@@ -155,18 +169,18 @@ def recognized_fault(text: str, action: str) -> VotesyncError | None:
 
 
 def fault_from_text(text: str, action: str) -> VotesyncError:
-    """The error for what the engine said when it was asked to `action` (an infinitive)."""
+    """Return the error for any error text of the engine. `action` says what failed, such as "start client_1"."""
     reason = " ".join(text.split()).rstrip(".") or "no reason given"
     unknown = EnvironmentFault(f"Docker could not {action}: {reason}.", f"Check the engine (docker info) and its log, {LOCAL}.")
     return recognized_fault(text, action) or unknown
 
 
 def fault_from_error(error: BaseException, action: str, address: str = "") -> VotesyncError:
-    """The error for an exception of the SDK or of the libraries below it."""
-    for cause in _chain(error):
+    """Return the error for an exception of the SDK or of the libraries below it."""
+    for cause in _exception_chain(error):
         if explanation := getattr(cause, "explanation", None):
             return fault_from_text(str(explanation), action)
-        if unreachable := _unreachable(cause, address):
+        if unreachable := _connection_error(cause, address):
             return unreachable
     if isinstance(error, DockerException | OSError):
         return fault_from_text(str(error), action)
@@ -175,7 +189,7 @@ def fault_from_error(error: BaseException, action: str, address: str = "") -> Vo
 
 @contextlib.contextmanager
 def translated(action: str, ignore: Collection[int] = (), address: str = "") -> Iterator[None]:
-    """Turn whatever the SDK raises inside into an error of `votesync_cli.errors`; a status to `ignore` ends the block.
+    """Turn the SDK's exceptions into errors of `votesync_cli.errors`. An HTTP status in `ignore` only ends the block.
 
     Raises: EnvironmentFault, CommandFailed.
     """
@@ -189,7 +203,7 @@ def translated(action: str, ignore: Collection[int] = (), address: str = "") -> 
 
 
 def is_sdk_failure(error: Exception) -> bool:
-    """Whether an exception comes from the SDK or the libraries below it, and is no bug of votesync.
+    """Return whether an exception comes from the SDK or the libraries below it, and is not a bug in votesync.
 
     The SDK's exceptions have no common base: it also raises RuntimeError, ValueError, plain Exception and those of pywin32.
     """
@@ -201,26 +215,27 @@ def is_sdk_failure(error: Exception) -> bool:
     return any(module.partition(".")[0] in _LIBRARIES for module in modules)
 
 
-def _unreachable(cause: BaseException, address: str) -> EnvironmentFault | None:
+def _connection_error(cause: BaseException, address: str) -> EnvironmentFault | None:
     where = f" at {address}" if address else ""
-    start, socket, join, restart = _WAYS if platform.IS_POSIX else _WAYS_ON_WINDOWS
-    code = getattr(cause, "winerror", None)  # of a named pipe: that is no OSError
-    refusal = f"Cannot connect to the Docker Engine{where}"
-    if isinstance(cause, FileNotFoundError) or code == _NO_FILE:
-        return EnvironmentFault(f"{refusal}: the {socket} does not exist.", f"Start it ({start}), {LOCAL}.")
-    if isinstance(cause, PermissionError) or code == _DENIED:
-        return EnvironmentFault(f"{refusal}: permission denied.", f"Join its group ({join}, then log in again), {LOCAL}.")
+    hints = _POSIX_HINTS if platform.IS_POSIX else _WINDOWS_HINTS
+    code = getattr(cause, "winerror", None)  # the error of a named pipe is not an OSError
+    prefix = f"Cannot connect to the Docker Engine{where}"
+    if isinstance(cause, FileNotFoundError) or code == _ERROR_FILE_NOT_FOUND:
+        return EnvironmentFault(f"{prefix}: the {hints.endpoint} does not exist.", f"Start it ({hints.start}), {LOCAL}.")
+    if isinstance(cause, PermissionError) or code == _ERROR_ACCESS_DENIED:
+        hint = f"Join its group ({hints.join_group}, then log in again), {LOCAL}."
+        return EnvironmentFault(f"{prefix}: permission denied.", hint)
     if isinstance(cause, ConnectionError | EOFError):
-        return EnvironmentFault(f"{refusal}: the connection failed.", f"Start it ({start}), {LOCAL}.")
+        return EnvironmentFault(f"{prefix}: the connection failed.", f"Start it ({hints.start}), {LOCAL}.")
     if isinstance(cause, TimeoutError) or "Timeout" in type(cause).__name__:
-        return EnvironmentFault(f"The Docker Engine{where} did not respond in time.", f"Restart it ({restart}), {LOCAL}.")
+        return EnvironmentFault(f"The Docker Engine{where} did not respond in time.", f"Restart it ({hints.restart}), {LOCAL}.")
     return None
 
 
-def _chain(error: BaseException) -> Iterator[BaseException]:
-    """The exception and its causes, which the SDK hides in `args`, `reason`, `__cause__` or `__context__`."""
+def _exception_chain(error: BaseException) -> Iterator[BaseException]:
+    """Yield the exception and its causes, which the SDK hides in `args`, `reason`, `__cause__` or `__context__`."""
     causes = [error]
-    for cause in causes:  # grows meanwhile
+    for cause in causes:  # the list grows during the loop
         yield cause
-        under = (*cause.args, getattr(cause, "reason", None), cause.__cause__, cause.__context__)
-        causes += [item for item in under if isinstance(item, BaseException) and item not in causes]
+        candidates = (*cause.args, getattr(cause, "reason", None), cause.__cause__, cause.__context__)
+        causes += [item for item in candidates if isinstance(item, BaseException) and item not in causes]

@@ -30,7 +30,7 @@ from votesync_cli.errors import EnvironmentFault
 BASE_URL = "http+docker://remote"  # the SDK treats only `http+docker://ssh` as a channel of paramiko
 _CONNECT_TIMEOUT = 20  # seconds
 _EXIT_TIMEOUT = 5.0  # seconds for ssh to exit after it has closed its output
-_IDLE_CONNECTIONS = 16  # that are kept open, since each new one is a login
+_IDLE_CONNECTIONS = 16  # how many are kept open, since each new connection needs a login
 _CHUNK = 256 * 1024
 _SSH_FAILED = 255  # exit codes
 _COMMAND_NOT_FOUND = 127
@@ -61,7 +61,7 @@ def _client(adapter: _Adapter, version: str, timeout: int) -> APIClient:
 def ssh_command(address: str) -> list[str]:
     """Return the command whose input and output are those of the engine at `ssh://[USER@]HOST[:PORT][/SOCKET]`.
 
-    Raises: EnvironmentFault, ValueError for a port that is no number.
+    Raises: EnvironmentFault, ValueError for a port that is not a number.
     """
     parts = urlsplit(address)
     if not parts.hostname or parts.password is not None or parts.query or parts.fragment:
@@ -76,7 +76,9 @@ def ssh_command(address: str) -> list[str]:
         command += ["-l", parts.username]
     if parts.port:
         command += ["-p", str(parts.port)]
-    docker = ["docker", "--host", f"unix://{parts.path}"] if parts.path.strip("/") else ["docker"]
+    docker = ["docker"]
+    if parts.path.strip("/"):
+        docker += ["--host", f"unix://{parts.path}"]
     return [*command, "--", parts.hostname, shlex.join([*docker, "system", "dial-stdio"])]
 
 
@@ -85,9 +87,11 @@ class _Tunnel:
 
     def __init__(self, command: Sequence[str]) -> None:
         # Ctrl-C reaches all processes of the terminal, and votesync still needs the connection to undo what it has begun.
-        prefix = ["/bin/sh", "-c", 'trap "" INT; exec "$@"', "sh"] if platform.IS_POSIX else []
+        prefix = []
+        if platform.IS_POSIX:
+            prefix = ["/bin/sh", "-c", 'trap "" INT; exec "$@"', "sh"]
         self.exit_code: int | None = None
-        self.complaint = ""
+        self.error_message = ""
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115  # closed when the process has ended
         self._process = subprocess.Popen(
             [*prefix, *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors
@@ -125,7 +129,10 @@ class _Tunnel:
         with self._errors:
             self._errors.seek(0)
             lines = self._errors.read().decode(errors="replace").strip().splitlines()
-        self.complaint = lines[-1].strip().rstrip(".") if lines else f"ssh exited with code {exit_code}"
+        if lines:
+            self.error_message = lines[-1].strip().rstrip(".")
+        else:
+            self.error_message = f"ssh exited with code {exit_code}"
         self.exit_code = exit_code
 
 
@@ -150,21 +157,21 @@ class _Connection(urllib3.connection.HTTPConnection):
             return super().getresponse()
         except ConnectionError:
             if tunnel.exit_code:
-                raise _tunnel_fault(self._address, tunnel) from None
+                raise _tunnel_error(self._address, tunnel) from None
             raise
         except (TimeoutError, KeyboardInterrupt):
             tunnel.abort()  # it may wait for a password, or for a host that is gone
             raise
 
 
-def _tunnel_fault(address: str, tunnel: _Tunnel) -> EnvironmentFault:
+def _tunnel_error(address: str, tunnel: _Tunnel) -> EnvironmentFault:
     if tunnel.exit_code == _SSH_FAILED:
         hint = "Check that `ssh` logs in there with a key or an agent"
     elif tunnel.exit_code == _COMMAND_NOT_FOUND:
         hint = "Install Docker on that host"
     else:
         hint = "Check that `docker info` works on that host for that user"
-    return EnvironmentFault(f"Cannot connect to the Docker Engine at {address}: {tunnel.complaint}.", f"{hint}, {LOCAL}.")
+    return EnvironmentFault(f"Cannot connect to the Docker Engine at {address}: {tunnel.error_message}.", f"{hint}, {LOCAL}.")
 
 
 class _Pool(urllib3.HTTPConnectionPool):

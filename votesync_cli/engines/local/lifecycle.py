@@ -1,11 +1,11 @@
-"""Starting, observing and ending the services of one project as processes that outlive this program.
+"""Starts, observes and stops the services of one project as processes that outlive this program.
 
-Each service runs under a supervisor, a shell of a few lines: it starts the service's own process, waits for it, and writes
-the exit code into a file. Somebody has to be the parent to learn an exit code, the CLI is gone by then, and a shell takes
-150 KB where a second Python would take as much as the node. A service killed by SIGKILL shows 137, as in docker.
+Each service runs under a supervisor, a short shell script that starts the service's main process, waits for it, and writes the
+exit code to a file. Only a parent can learn an exit code, and the CLI has exited by then. A shell takes 150 KB, while a second
+Python would take as much as the node. A service that is killed by SIGKILL shows 137, as in Docker.
 
-The supervisor has a session of its own without a terminal, so closing the terminal reaches neither process. The shell that
-makes the session ends at once, which leaves the supervisor as nobody's child here: no zombies in a long-lived caller.
+The supervisor runs in its own session without a terminal, so closing the terminal affects neither process. The shell that
+creates the session exits at once, so the supervisor is not our child and leaves no zombie in a long-lived caller.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from votesync_cli.engines.local.state import LocalState, Record, save_state
 from votesync_cli.engines.polling import ticks, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
-_GRACE = 5.0  # seconds between SIGTERM and SIGKILL where nobody says otherwise
-_REACTION = 10.0  # seconds that the kernel may take to end a process after SIGKILL (it may wait for a slow disk)
+_GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
+_KILL_TIMEOUT = 10.0  # seconds that the kernel may take to end a process after SIGKILL (it may wait for a slow disk)
 
-# $1 = MARK=… (for macOS, see processes.py), $2 = the file for the exit code, the rest = the command. Descriptor 1 is a pipe
+# $1 = the marker (for macOS, see processes.py), $2 = the file for the exit code, the rest = the command. Descriptor 1 is a pipe
 # to the caller, 2 the log. SIGPIPE is ignored only after the service was forked, so that the service does not inherit
 # that; a caller that stopped reading must not end the supervisor. A signal interrupts `wait`, which is then repeated.
 _SUPERVISOR = f"""
@@ -53,7 +53,7 @@ echo "supervisor=$!"
 
 
 class ProcessState(NamedTuple):
-    """A service at one moment: `state` in docker's words, its own process, its supervisor, and how it ended."""
+    """A snapshot of a service: its `state` in Docker's terms, its main process, its supervisor, and its exit code."""
 
     state: str
     own: MarkedProcess | None = None
@@ -62,105 +62,112 @@ class ProcessState(NamedTuple):
 
 
 class Lifecycle:
-    """The services of one project. `directory` is where its logs and exit codes are, `state` what is recorded there."""
+    """The services of one project. `directory` has their logs and exit codes; `state` is the content of its state file."""
 
     def __init__(self, directory: Path, state: LocalState) -> None:
         self.state = state
         self._directory = directory
 
     def names(self) -> list[str]:
-        """The recorded services; without a usable record, those of which a process still runs."""
-        return list(self.state.records) or sorted({service_of(seen) for seen in marked(f"{self.state.directory}|")})
+        """Return the recorded services. Without a usable record, return those that still have a process."""
+        return list(self.state.records) or sorted({service_of(process) for process in marked(f"{self.state.directory}|")})
 
     def record(self, name: str) -> Record:
-        """What is recorded of a service.
+        """Return the record of a service.
 
-        Raises: CommandFailed where it does not exist.
+        Raises: CommandFailed if it does not exist.
         """
         if name not in self.state.records:
             raise CommandFailed(f"{name} does not exist.", "Create it with `votesync up`.")
         return self.state.records[name]
 
     def look(self, name: str) -> ProcessState:
-        """A service as it is now. The exit code is None where its supervisor died before it could write it."""
+        """Return the current state of a service. The exit code is None if its supervisor died before writing it."""
         record = self.state.records.get(name)
-        mark = make_mark(self.state.directory, name, record.spawn if record is not None else "")
+        marker = make_mark(self.state.directory, name, record.spawn if record is not None else "")
         if record is not None and record.own is not None:
-            own, supervisor = _seen(record.own, mark), _seen(record.supervisor, mark)
+            main = _process_with_marker(record.own, marker)
+            supervisor = _process_with_marker(record.supervisor, marker)
         else:
-            processes = marked(mark)
-            own = next((seen for seen in processes if seen.is_service), None)
-            supervisor = next((seen for seen in processes if not seen.is_service), None)
-        if own is not None:
-            return ProcessState("paused" if own.is_stopped else "running", own, supervisor)
-        code = _exit_code(self._exit_file(record)) if record is not None else None
+            processes = marked(marker)
+            main = next((process for process in processes if process.is_service), None)
+            supervisor = next((process for process in processes if not process.is_service), None)
+        if main is not None:
+            return ProcessState("paused" if main.is_stopped else "running", main, supervisor)
+        code = _read_exit_code(self._exit_file(record)) if record is not None else None
         never_ran = record is not None and record.own is None and supervisor is None and code is None
         return ProcessState("created" if never_ran else "exited", None, supervisor, code)
 
     def settled(self, name: str) -> ProcessState:
-        """The same, after waiting for the supervisor of a service that has just ended to record its exit code."""
-        _await(lambda: (life := self.look(name)).own is not None or life.supervisor is None, _REACTION)
+        """Return the state of a service. If it has just exited, first wait until its supervisor has written the exit code."""
+
+        def is_settled() -> bool:
+            current = self.look(name)
+            return current.own is not None or current.supervisor is None
+
+        _wait_until(is_settled, _KILL_TIMEOUT)
         return self.look(name)
 
     def need(self, name: str, state: str) -> None:
-        """Check that a service is running, or paused.
+        """Check that a service is in this state: running or paused.
 
         Raises: CommandFailed.
         """
-        now = self.look(name).state
-        if now == state:
+        actual = self.look(name).state
+        if actual == state:
             return
-        if now == "paused":
+        if actual == "paused":
             raise CommandFailed(f"{name} is paused.", f"Run `votesync unpause {name}` first.")
-        hint = "See `votesync ps`." if now == "running" else f"Run `votesync start {name}` first."
-        raise CommandFailed(f"{name} is not {state}.", hint)
+        if actual == "running":
+            raise CommandFailed(f"{name} is not {state}.", "See `votesync ps`.")
+        raise CommandFailed(f"{name} is not {state}.", f"Run `votesync start {name}` first.")
 
     def begin(self, record: Record, keep: Sequence[int]) -> None:
-        """Record the intent, start the process, record its pids. `keep` are descriptors that it inherits.
+        """Record the service, start its process, then record its pids. The process inherits the descriptors `pass_fds`.
 
-        Raises: EnvironmentFault where it cannot be started; then it does not exist.
+        Raises: EnvironmentFault if it cannot be started. Its record is then removed.
         """
-        self._write(record)
+        self._save_record(record)
         try:
             supervisor, own = self._spawn(record, keep)
         except EnvironmentFault:
             del self.state.records[record.service]
             save_state(self._directory, self.state)
             raise
-        self._write(dataclasses.replace(record, own=own, supervisor=supervisor))
+        self._save_record(dataclasses.replace(record, own=own, supervisor=supervisor))
 
     def begin_again(self, record: Record, keep: Sequence[int]) -> None:
-        """The same for a service that ended: same command, environment and log, a new mark."""
-        _await(lambda: self.look(record.service).supervisor is None, _REACTION)
+        """Start an exited service again with the same command, environment and log, and a new marker."""
+        _wait_until(lambda: self.look(record.service).supervisor is None, _KILL_TIMEOUT)
         self._exit_file(record).unlink(missing_ok=True)
         self.begin(
             dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), keep
         )
 
     def _signal(self, name: str, number: signal.Signals) -> bool:
-        """Signal the service's own process; False where it has none."""
+        """Send a signal to the service's main process. Return False if it has none."""
         own = self.look(name).own
         return own is not None and send_signal(own, number)
 
     def leave(self, name: str, state: str, number: signal.Signals) -> None:
-        """Pause or resume a service with a signal, and wait until it has left its `state`.
+        """Pause or resume a service with a signal, and wait until it is no longer in `state`.
 
-        Raises: CommandFailed where it is in another one.
+        Raises: CommandFailed if it is not in `state` to begin with.
         """
         self.need(name, state)
         self._signal(name, number)
-        _await(lambda: self.look(name).state != state, _REACTION)
+        _wait_until(lambda: self.look(name).state != state, _KILL_TIMEOUT)
 
     def end(self, name: str, grace: float = _GRACE) -> None:
-        """SIGTERM, then SIGKILL after `grace` seconds; returns when none of its processes is left, even if none was running."""
+        """Send SIGTERM, then SIGKILL after `grace` seconds. Return when none of the service's processes is left."""
         if grace and self._signal(name, signal.SIGTERM):
             self._signal(name, signal.SIGCONT)  # a paused process does not act on SIGTERM
-            _await(lambda: self.look(name).own is None, grace)
+            _wait_until(lambda: self.look(name).own is None, grace)
         self._signal(name, signal.SIGKILL)
-        if _await(lambda: not self._processes(name), 1.0):
+        if _wait_until(lambda: not self._processes(name), 1.0):
             return
-        # The supervisor has lost its way: it goes too, with whatever it was just starting.
-        for _ in ticks(_REACTION, 0.01):
+        # The supervisor did not exit by itself. Kill it too, and any process that it was just starting.
+        for _ in ticks(_KILL_TIMEOUT, 0.01):
             if not (processes := self._processes(name)):
                 return
             for process in processes:
@@ -168,10 +175,10 @@ class Lifecycle:
         raise EnvironmentFault(f"{name} did not exit after SIGKILL.", "Its disk may be hanging: check `dmesg`, then try again.")
 
     def _processes(self, name: str) -> list[MarkedProcess]:
-        life = self.look(name)
-        return [process for process in (life.supervisor, life.own) if process is not None]
+        current = self.look(name)
+        return [process for process in (current.supervisor, current.own) if process is not None]
 
-    def _write(self, record: Record) -> None:
+    def _save_record(self, record: Record) -> None:
         self.state.records[record.service] = record
         save_state(self._directory, self.state)
 
@@ -179,36 +186,36 @@ class Lifecycle:
         return self._directory / f"{record.service}.{record.spawn}.exit"
 
     def _log_variables(self, record: Record) -> dict[str, str]:
-        """Say which logs a service keeps within their limit: a node its own, and the links those of foreign nodes too."""
+        """Return the variables that say which logs a service limits in size: its own, or for `links` also the custom nodes'."""
         if record.role == "client" or "node_runtime" not in record.command:
             return {}
         pattern = "*.log" if record.role == "links" else f"{record.service}.log"
         return {"LOG_DIR": str(self._directory), "LOG_PATTERN": pattern}
 
-    def _spawn(self, record: Record, keep: Sequence[int]) -> tuple[int, int]:
-        """Start a service under its supervisor; returns the pids of the supervisor and of the service's own process.
+    def _spawn(self, record: Record, pass_fds: Sequence[int]) -> tuple[int, int]:
+        """Start a service under its supervisor. Return the pids of the supervisor and of the service's main process.
 
         Raises: EnvironmentFault.
         """
-        mark = make_mark(self.state.directory, record.service, record.spawn)
-        supervisor = ["/bin/sh", "-c", _SUPERVISOR, "votesync-local", f"{MARK}={mark}", str(self._exit_file(record))]
+        marker = make_mark(self.state.directory, record.service, record.spawn)
+        supervisor = ["/bin/sh", "-c", _SUPERVISOR, "votesync-local", f"{MARK}={marker}", str(self._exit_file(record))]
         try:
             with (self._directory / f"{record.service}.log").open("ab", buffering=0) as log:
                 if record.user is not None:
                     os.fchown(log.fileno(), *record.user)
-                made = subprocess.run(
+                result = subprocess.run(
                     [*supervisor, *record.command],
-                    env={**record.environment, **self._log_variables(record), MARK: mark},
+                    env={**record.environment, **self._log_variables(record), MARK: marker},
                     cwd=record.directory or self._directory,
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
                     stderr=log,
                     start_new_session=True,
-                    pass_fds=keep,
+                    pass_fds=pass_fds,
                     check=True,
                     **as_user(record.user),
                 )
-            pids = dict(word.split("=") for word in made.stdout.decode("ascii").split())
+            pids = dict(word.split("=") for word in result.stdout.decode("ascii").split())
             return int(pids["supervisor"]), int(pids["service"])
         except (OSError, KeyError, ValueError, subprocess.SubprocessError) as error:
             raise EnvironmentFault(
@@ -218,17 +225,21 @@ class Lifecycle:
 
 
 def as_user(user: tuple[int, int] | None) -> dict[str, Any]:
-    """What `subprocess` needs to run a program as this (uid, gid), without further groups; nothing if that runs this one."""
-    return {} if user in {None, (os.geteuid(), os.getegid())} else {"user": user[0], "group": user[1], "extra_groups": []}
+    """Return the arguments for `subprocess` to run as this (uid, gid) without other groups. Empty for the current user."""
+    if user is None or user == (os.geteuid(), os.getegid()):
+        return {}
+    uid, gid = user
+    return {"user": uid, "group": gid, "extra_groups": []}
 
 
-def _seen(pid: int | None, mark: str) -> MarkedProcess | None:
-    seen = look(pid) if pid is not None else None
-    return seen if seen is not None and seen.mark == mark else None
+def _process_with_marker(pid: int | None, marker: str) -> MarkedProcess | None:
+    """Return the process with this pid if it has this marker, else None."""
+    process = look(pid) if pid is not None else None
+    return process if process is not None and process.mark == marker else None
 
 
-def _exit_code(file: Path) -> int | None:
-    """What the supervisor wrote; None while it has not."""
+def _read_exit_code(file: Path) -> int | None:
+    """Return the exit code that the supervisor wrote, or None if it has not done so yet."""
     try:
         text = file.read_text("ascii")
     except FileNotFoundError:
@@ -236,5 +247,5 @@ def _exit_code(file: Path) -> int | None:
     return int(text) if text.endswith("\n") and text.strip().isdigit() else None
 
 
-def _await(condition: Callable[[], bool], limit: float) -> bool:
+def _wait_until(condition: Callable[[], bool], limit: float) -> bool:
     return wait_until(condition, limit, 0.005)

@@ -23,58 +23,60 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.spec import LOOPBACK
 
 LAST_PORT = 65535
-_COMMON = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
-_GUARD_S = 2.0  # a program that takes longer to reserve a port is suspended, and not waited for
-_MOST = 8192  # bytes of a project's name, which is a path
+_SHARED_LOCK_DIR = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
+_GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port is assumed to be suspended
+_MAX_OWNER_BYTES = 8192  # the owner of a reservation is the path of a project
 
 
 class Reservations:
-    """The ports that this program has reserved, among all programs of this machine."""
+    """The ports that this program has reserved. All votesync programs on this machine respect them."""
 
     def __init__(self) -> None:
         self.held: dict[int, int] = {}  # port -> descriptor
 
     def take(self, owner: str, port: int, is_published: bool = False, *, avoid_time_wait: bool = False) -> bool:
-        """Reserve a port for a project; False if another program listens on it or another project has reserved it.
+        """Reserve a port for a project. Return False if another program listens on it or another project has reserved it.
 
-        A port that `is_published` has no alternative, so it is taken from a project of which nothing runs.
-        `avoid_time_wait` is for nodes that may not set SO_REUSEADDR.
+        A published port has no alternative, so it is also taken from another project, unless that is running. `avoid_time_wait`
+        is for nodes that may not set SO_REUSEADDR.
         """
         if port in self.held:
             return True
-        # One at a time: between locking the port's file and writing its name there, a project looks like the last owner.
-        guard = _open(f"{port}.guard")
+        # The guard lock is needed because the port's file names the previous owner until the new one has written to it.
+        guard = _open_lock_file(f"{port}.guard")
         try:
-            wait_until(lambda: platform.lock(guard), _GUARD_S, 0.002)
+            wait_until(lambda: platform.lock(guard), _GUARD_TIMEOUT, 0.002)
             return self._take(owner, port, is_published, reuse=is_published or not avoid_time_wait)
         finally:
             os.close(guard)
 
     def _take(self, owner: str, port: int, is_published: bool, *, reuse: bool) -> bool:
-        handle = _open(str(port))
-        if not platform.lock(handle):
-            reserved = platform.read_at(handle, _MOST, 0) == os.fsencode(owner)  # by running services of this project
-            os.close(handle)
+        fd = _open_lock_file(str(port))
+        if not platform.lock(fd):
+            reserved = platform.read_at(fd, _MAX_OWNER_BYTES, 0) == os.fsencode(owner)  # by running services of this project
+            os.close(fd)
             return reserved and is_free(port)
-        before = os.fsdecode(platform.read_at(handle, _MOST, 0))
+        previous_owner = os.fsdecode(platform.read_at(fd, _MAX_OWNER_BYTES, 0))
         is_usable = is_free(port, reuse=reuse)
-        if not is_usable or (before not in ("", owner) and not is_published and _is_port_of(Path(before), port)):
-            os.close(handle)
+        if is_usable and not is_published and previous_owner not in ("", owner):
+            is_usable = not _is_port_of(Path(previous_owner), port)
+        if not is_usable:
+            os.close(fd)
             return False
-        os.ftruncate(handle, 0)
-        platform.write_at(handle, os.fsencode(owner), 0)
-        self.held[port] = handle
+        os.ftruncate(fd, 0)
+        platform.write_at(fd, os.fsencode(owner), 0)
+        self.held[port] = fd
         return True
 
     def release(self) -> None:
-        """Release all ports, except for those that a service has inherited, until it ends. The small files stay."""
-        for handle in self.held.values():
-            os.close(handle)
+        """Release all ports. A port that a service has inherited stays reserved until it exits. The lock files stay."""
+        for fd in self.held.values():
+            os.close(fd)
         self.held.clear()
 
 
 def _is_port_of(project: Path, port: int) -> bool:
-    """Whether this project still exists and has the port; one that this user cannot read counts only while it runs."""
+    """Return whether this project still exists and has the port. False if this user cannot read its state."""
     try:
         return any(port in mapped.values() for mapped in load_state(project).ports.values())
     except EnvironmentFault:
@@ -82,7 +84,7 @@ def _is_port_of(project: Path, port: int) -> bool:
 
 
 def is_free(port: int, *, reuse: bool = True) -> bool:
-    """Whether a server could listen on this port now; with `reuse` (SO_REUSEADDR), TIME_WAIT does not matter."""
+    """Return whether a server could listen on this port now; with `reuse` (SO_REUSEADDR), TIME_WAIT does not matter."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         if reuse and platform.IS_POSIX:  # on Windows, it would let two servers have the same port
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -95,7 +97,7 @@ def is_free(port: int, *, reuse: bool = True) -> bool:
 
 
 def rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
-    """A function that replaces `<service>:<port>` of the compose file with `127.0.0.1:<port>` in a text."""
+    """Return a function that replaces `<service>:<port>` of the compose file with `127.0.0.1:<port>` in a text."""
     if not ports:
         return str
     names = "|".join(re.escape(name) for name in sorted(ports, key=len, reverse=True))
@@ -108,12 +110,12 @@ def rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
     return lambda text: pattern.sub(replace, text)
 
 
-def _open(name: str) -> int:
-    """A file that all users of this machine lock; if they cannot share it, one for this user alone."""
+def _open_lock_file(name: str) -> int:
+    """Open a lock file that all users of this machine share. If that fails, open one for this user only."""
     with contextlib.suppress(OSError):
-        return _shared(_COMMON / name)
+        return _open_shared_lock_file(_SHARED_LOCK_DIR / name)
     try:
-        return os.open(_register() / name, os.O_RDWR | os.O_CREAT, 0o600)
+        return os.open(_private_lock_dir() / name, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise EnvironmentFault(
             f"Cannot reserve ports in {tempfile.gettempdir()}: {error.strerror}.",
@@ -121,14 +123,15 @@ def _open(name: str) -> int:
         ) from None
 
 
-def _shared(path: Path) -> int:
-    """Open a lock file that every user may write. It and its directory appear with that mode, so nobody finds them closed.
+def _open_shared_lock_file(path: Path) -> int:
+    """Open a lock file that every user may write. It and its directory are created atomically with their final modes.
 
     Raises: OSError.
     """
     if not path.exists():
-        with tempfile.TemporaryDirectory(prefix="votesync-", dir=path.parent.parent) as draft:
-            directory, file = Path(draft, "ports"), Path(draft, "port")
+        with tempfile.TemporaryDirectory(prefix="votesync-", dir=path.parent.parent) as temporary:
+            directory = Path(temporary, "ports")
+            file = Path(temporary, "port")
             directory.mkdir()
             directory.chmod(0o1777)
             with contextlib.suppress(OSError):  # there is one already
@@ -137,15 +140,15 @@ def _shared(path: Path) -> int:
             file.chmod(0o666)
             with contextlib.suppress(FileExistsError):
                 os.link(file, path)
-    handle = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK)
-    if not stat.S_ISREG(os.fstat(handle).st_mode):
-        os.close(handle)
+    fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK)
+    if not stat.S_ISREG(os.fstat(fd).st_mode):
+        os.close(fd)
         raise FileExistsError(errno.EEXIST, "not a regular file", str(path))
-    return handle
+    return fd
 
 
-def _register() -> Path:
-    """The directory of this user's own reservations.
+def _private_lock_dir() -> Path:
+    """Return the directory of this user's own reservations.
 
     Raises: EnvironmentFault if it belongs to somebody else.
     """

@@ -21,51 +21,51 @@ from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import LOOPBACK
 
 _DEFAULT_PORTS = {"PORT": 5000, "CLUSTER_PORT": 6000}  # plus the node's id
-_KEYS = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
+_SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
 # What a process needs of the caller's environment to find its programs, home, language and scratch space; some
 # interpreters do not start without the library paths.
-_PASSED_ON = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "LC_CTYPE", "TZ", "TMPDIR")
-_LIBRARIES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
+_INHERITED_VARIABLES = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "LC_CTYPE", "TZ", "TMPDIR")
+_LIBRARY_VARIABLES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
 
 
-def _listens_on(service: Service) -> list[int]:
-    """The ports that a service listens on, as the compose file names them."""
+def _listening_ports(service: Service) -> list[int]:
+    """Return the ports that a service listens on, as the compose file names them."""
     if service.role == "links":
         return [address.port for address in parse_links(service.environment["LINKS"]).values()]
     return list(own_ports(service).values())
 
 
 def own_ports(service: Service) -> dict[str, int]:
-    """Variable -> port, for the ports a node listens on; empty for a client."""
+    """Return the ports that a node listens on, by variable. Empty for other services."""
     if service.role != "node":
         return {}
     return {name: int(service.environment.get(name) or first + service.id) for name, first in _DEFAULT_PORTS.items()}
 
 
 def assign_ports(services: Sequence[Service], previous: Ports, take: Callable[[int, bool], bool]) -> Ports:
-    """A port on loopback for each port a node listens on: the same number or the next free one; known ones stay.
+    """Assign a loopback port to each port that a service listens on: the same number, or the next free one.
 
-    Published ports come first and are exactly what the compose file says. `take` reserves a port, which may be a published one.
+    `previous` assignments are kept. Published ports are assigned first, and exactly as in the compose file. `reserve` is called
+    with a port and whether it is published.
 
-    Raises: EnvironmentFault where a published port is taken, or none is left.
+    Raises: EnvironmentFault if a published port is in use, or no port is left.
     """
     nodes = [service for service in services if service.role != "client"]
     assigned = {node.name: dict(previous.get(node.name, {})) for node in nodes}
-    wanted = [
-        (next((public.published for public in node.ports if public.target == port and public.published), None), port, node.name)
-        for node in nodes
-        for port in _listens_on(node)
-    ]
-    for exact, port, name in sorted(wanted, key=lambda item: item[0] is None):
+    wanted = [(node, port) for node in nodes for port in _listening_ports(node)]
+    wanted.sort(key=lambda item: _published_port(*item) is None)
+    for node, port in wanted:
+        name = node.name
+        published = _published_port(node, port)
         if port in assigned[name]:
             continue
         taken = {mapped for ports in (*previous.values(), *assigned.values()) for mapped in ports.values()}
-        candidates = range(port, LAST_PORT + 1) if exact is None else (exact,)
-        free = next((number for number in candidates if number not in taken and take(number, exact is not None)), None)
-        if free is None and exact is not None:
+        candidates = range(port, LAST_PORT + 1) if published is None else (published,)
+        free = next((number for number in candidates if number not in taken and take(number, published is not None)), None)
+        if free is None and published is not None:
             raise EnvironmentFault(
-                f"Port {exact} on {LOOPBACK}, which the compose file publishes, is already in use.",
-                f"Stop the program that uses it (`ss -ltnp 'sport = :{exact}'` shows it), or publish another port.",
+                f"Port {published} on {LOOPBACK}, which the compose file publishes, is already in use.",
+                f"Stop the program that uses it (`ss -ltnp 'sport = :{published}'` shows it), or publish another port.",
             )
         if free is None:
             raise EnvironmentFault(f"No port on {LOOPBACK} from {port} up is free.", "Stop the programs that use them.")
@@ -73,39 +73,54 @@ def assign_ports(services: Sequence[Service], previous: Ports, take: Callable[[i
     return assigned
 
 
+def _published_port(service: Service, target: int) -> int | None:
+    """Return the fixed port under which the compose file publishes `target`, or None."""
+    return next((port.published for port in service.ports if port.target == target and port.published), None)
+
+
 def moved_ports(project: ComposeProject, before: Ports, now: Ports) -> str:
-    """A sentence on the ports that had to change in this `up`, or ""; published under another number is not changed."""
-    moved = [
-        f"{port} ({node.name} uses {now[node.name][port]})"
-        for node in project.nodes
-        for port in own_ports(node).values()
-        if port not in before.get(node.name, {})
-        and now[node.name][port] not in {port, *(public.published for public in node.ports if public.target == port)}
-    ]
-    more = f" and {len(moved) - 1} more; `votesync ps` shows the addresses" if len(moved) > 1 else ""
-    return f"Some ports are in use: {moved[0]}{more}." if moved else ""
+    """Return a message about the ports that this `up` had to change, or "". A published number is not a change."""
+    moved = []
+    for node in project.nodes:
+        for port in own_ports(node).values():
+            if port in before.get(node.name, {}):
+                continue
+            actual = now[node.name][port]
+            published = [mapping.published for mapping in node.ports if mapping.target == port]
+            if actual != port and actual not in published:
+                moved.append(f"{port} ({node.name} uses {actual})")
+    if not moved:
+        return ""
+    if len(moved) == 1:
+        return f"Some ports are in use: {moved[0]}."
+    return f"Some ports are in use: {moved[0]} and {len(moved) - 1} more; `votesync ps` shows the addresses."
 
 
 def environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
-    """What the service's process is told: the compose file's environment on loopback, and little of the caller's."""
+    """Return a service's environment: that of the compose file on loopback, and a few variables of the caller."""
     rewrite = rewriter(ports)
-    variables = {name: os.environ[name] for name in (*_PASSED_ON, *_LIBRARIES) if name in os.environ}
+    variables = {name: os.environ[name] for name in (*_INHERITED_VARIABLES, *_LIBRARY_VARIABLES) if name in os.environ}
     variables |= {name: rewrite(value) for name, value in service.environment.items()}
     variables |= {variable: str(ports[service.name][port]) for variable, port in own_ports(service).items()}
-    variables |= {"BIND": LOOPBACK} if service.role == "node" else {}
+    if service.role == "node":
+        variables["BIND"] = LOOPBACK
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}
     if marks := service.environment.get("MARKS_DIR"):
         mounted["MARKS_DIR"] = service.host_path(marks)
-    mounted |= {name: service.host_path(service.environment[name]) for name in _KEYS if name in service.environment}
+    for name in _SECRET_PATH_VARIABLES:
+        if name in service.environment:
+            mounted[name] = service.host_path(service.environment[name])
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
-    return variables if service.is_foreign else variables | {"PYTHONPATH": str(Path(node_runtime.__path__[0]).resolve().parent)}
+    if not service.is_foreign:
+        variables["PYTHONPATH"] = str(Path(node_runtime.__path__[0]).resolve().parent)
+    return variables
 
 
 def command(words: Sequence[str], rewrite: Callable[[str], str], *, is_foreign: bool = False) -> tuple[str, ...]:
-    """The command with this interpreter in the place of the image's, and with addresses on loopback.
+    """Return the command with this interpreter instead of the image's, and with addresses on loopback.
 
-    A program that `is_foreign` gets the user's own interpreter, which has the packages that it needs.
+    A custom node gets the user's own interpreter, which has the packages that it needs.
     """
     program, *arguments = words
     if program in {"python", "python3"} and not (is_foreign and shutil.which(program)):

@@ -1,7 +1,7 @@
-"""What the local engine remembers of a project: one JSON file, replaced atomically.
+"""The local engine's state of a project: one JSON file, which is replaced atomically.
 
-A record is written before its process is started and again right after, with the pids. A crash in between leaves a
-record without pids, whose processes are then found by their mark.
+A record is written before its process is started and again right after, with the pids. A crash in between leaves a record
+without pids, whose processes are then found by their marker.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ Ports = dict[str, dict[int, int]]  # service -> port in the compose file -> port
 
 @dataclass(frozen=True)
 class Record:
-    """One service as it was started. `spawn` is the nonce of its mark; `own` and `supervisor` are pids.
+    """One service as it was started. The field names are keys in `state.json`.
 
-    Both are None between the intent and the start. `started_at` is in Unix seconds. `start_period` is how many seconds
-    a node may take to become healthy, None where the compose file defines no healthcheck. `directory` is where it runs; empty:
-    beside its log.
+    `spawn` is the nonce in its marker. `own` and `supervisor` are the pids of its main process and its supervisor; both are
+    None until it has started. `started_at` is in Unix seconds. `start_period` is how many seconds a node may take to become
+    healthy, or None without a healthcheck. `directory` is its working directory; if that is empty, it runs beside its log.
     """
 
     service: str
@@ -48,7 +48,7 @@ class Record:
 
 @dataclass
 class LocalState:
-    """All of it. `directory` is where it was written: a copy of a project elsewhere does not own its processes."""
+    """The content of the state file. `directory` is where it was written: a copied project does not own the processes."""
 
     directory: str
     ports: Ports = field(default_factory=dict)
@@ -56,11 +56,11 @@ class LocalState:
 
 
 class Damaged(EnvironmentFault):
-    """The state file cannot be read; what runs can still be found by its mark."""
+    """The state file cannot be read. Running processes can still be found by their markers."""
 
 
 def load_state(directory: Path) -> LocalState:
-    """The state in this directory; an empty one where there is none, or where it is a copy of another project's.
+    """Load the state in this directory. Return an empty state if there is none, or if it was copied from another project.
 
     Raises: Damaged, EnvironmentFault.
     """
@@ -89,16 +89,18 @@ def save_state(directory: Path, state: LocalState) -> None:
 
     Raises: EnvironmentFault.
     """
-    file, draft = directory / "state.json", directory / "state.json.new"
-    data = json.dumps({"format": _FORMAT, **vars(state)}, default=vars).encode()  # often: `indent` and `asdict` are slow
+    file = directory / "state.json"
+    temporary = directory / "state.json.new"
+    # This runs often, and `indent` and `asdict` are slow.
+    data = json.dumps({"format": _FORMAT, **vars(state)}, default=vars).encode()
     with using(directory):
         try:
-            draft.write_bytes(data)
-            give(draft)
-            draft.replace(file)
+            temporary.write_bytes(data)
+            give(temporary)
+            temporary.replace(file)
         except OSError as error:
             with contextlib.suppress(OSError):
-                draft.unlink()
+                temporary.unlink()
             if error.errno not in {errno.ENOSPC, errno.EDQUOT} or len(data) > file.stat().st_size:
                 raise
             with file.open("r+b") as out:
@@ -112,10 +114,10 @@ def _from_json(data: Any) -> LocalState:
     ports = {
         service: {int(port): int(mapped) for port, mapped in mapping.items()} for service, mapping in data["ports"].items()
     }
-    return LocalState(str(data["directory"]), ports, {name: _record(row) for name, row in data["records"].items()})
+    return LocalState(str(data["directory"]), ports, {name: _record_from_json(row) for name, row in data["records"].items()})
 
 
-def _record(row: dict[str, Any]) -> Record:
+def _record_from_json(row: dict[str, Any]) -> Record:
     # Older versions wrote more about a process than its pid.
     pids = {part: row[part]["pid"] if isinstance(row[part], dict) else row[part] for part in ("own", "supervisor")}
     user = tuple(row["user"]) if row["user"] else None

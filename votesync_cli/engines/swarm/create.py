@@ -1,6 +1,6 @@
 """Translation between a service of the compose file and the Docker Engine API for services of a swarm.
 
-The node's code comes as a config, its keys as secrets, so the hosts need no image but one with Python.
+The node's code is mounted as a config and its keys as secrets, so the hosts need only an image with Python.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MountedFile = ConfigReference | SecretReference
 class Placement:
     """Where a service runs: the value of its host's label, the port of its supervisor, and the network's id.
 
-    `authority` identifies whose certificates it accepts.
+    `authority` is the fingerprint of the CA whose certificates it accepts.
     """
 
     label: str
@@ -41,21 +41,22 @@ class Placement:
 
 
 def service_name(project: ComposeProject, service: str) -> str:
-    """Its name in the swarm, as `docker stack deploy` would choose it."""
+    """Return a service's name in the swarm, as `docker stack deploy` would choose it."""
     return f"{project.name}_{service}"
 
 
-def _environment(project: ComposeProject, service: Service, place: Placement, run: str) -> dict[str, str]:
-    """What the container is told. Its directories are in its one volume, whatever the compose file mounts where."""
+def _environment(project: ComposeProject, service: Service, placement: Placement, run: str) -> dict[str, str]:
+    """Return the container's environment. All its directories are in one volume, whatever the compose file mounts."""
     variables = {name: value for name, value in service.environment.items() if name != "MARKS_DIR"}
-    variables |= {"START_IF": "data/state"} if service.role == "node" else {}
+    if service.role == "node":
+        variables["START_IF"] = "data/state"
     return variables | {
         "CLUSTER": project.cluster,
         "BIND": "0.0.0.0",
         "STATE_DIR": STATE_DIR,
         "DATA_DIR": f"{STATE_DIR}/data",
         "SHARED_DIR": f"{STATE_DIR}/shared",
-        "SUPERVISOR_PORT": str(place.port),
+        "SUPERVISOR_PORT": str(placement.port),
         "RUN": run,
         "PYTHONPATH": CODE,
         "PYTHONUNBUFFERED": "1",
@@ -68,45 +69,45 @@ def _environment(project: ComposeProject, service: Service, place: Placement, ru
 
 
 def service_request(
-    project: ComposeProject, service: Service, place: Placement, files: Sequence[MountedFile], *, image: str, run: str
+    project: ComposeProject, service: Service, placement: Placement, files: Sequence[MountedFile], *, image: str, run: str
 ) -> dict[str, Any]:
-    """The arguments of `create_service`. `run` names the log: another one, and the service begins a new log."""
+    """Return the arguments of `create_service`. `run` is part of the log's name, so a new value starts a new log."""
     limits = {"MemoryBytes": service.mem_limit or 0, "Pids": service.pids_limit or 0}
     task = {
-        "ContainerSpec": _container(project, service, place, files, run) | {"Image": image},
+        "ContainerSpec": _container_spec(project, service, placement, files, run) | {"Image": image},
         "Resources": {"Limits": {name: value for name, value in limits.items() if value > 0}},
         "RestartPolicy": {"Condition": "any", "Delay": SECOND},
-        "Placement": {"Constraints": [f"node.labels.{labels.place_label(project, service.name)}=={place.label}"]},
-        "Networks": [{"Target": place.network, "Aliases": [service.name]}],
+        "Placement": {"Constraints": [f"node.labels.{labels.place_label(project, service.name)}=={placement.label}"]},
+        "Networks": [{"Target": placement.network, "Aliases": [service.name]}],
     }
     return {
         "task_template": task,
         "name": service_name(project, service.name),
-        "labels": _labels(project, service, place),
+        "labels": _labels(project, service, placement),
         "mode": {"Replicated": {"Replicas": 1}},
-        "endpoint_spec": {"Mode": "dnsrr", "Ports": _published(service, place)},
+        "endpoint_spec": {"Mode": "dnsrr", "Ports": _published_ports(service, placement)},
     }
 
 
-def _container(
-    project: ComposeProject, service: Service, place: Placement, files: Sequence[MountedFile], run: str
+def _container_spec(
+    project: ComposeProject, service: Service, placement: Placement, files: Sequence[MountedFile], run: str
 ) -> dict[str, Any]:
-    """The container, whose processes are root without any capability, since a new volume belongs to root.
+    """Return the ContainerSpec. Its processes run as root without capabilities, since a new volume belongs to root.
 
     It has no healthcheck: it is healthy while its supervisor runs, and a node without a majority must not be restarted for it.
     """
     return {
         "Command": ["python3", "-m", "node_runtime", "supervise", *_command(service)],
         "Hostname": service.name,
-        "Env": [f"{name}={value}" for name, value in _environment(project, service, place, run).items()],
+        "Env": [f"{name}={value}" for name, value in _environment(project, service, placement, run).items()],
         "User": "0:0",
         "Mounts": [
-            {"Type": "volume", "Source": labels.volume_name(project, service.name, place.label), "Target": STATE_DIR},
+            {"Type": "volume", "Source": labels.volume_name(project, service.name, placement.label), "Target": STATE_DIR},
             {"Type": "tmpfs", "Target": "/tmp"},
         ],
         "StopGracePeriod": math.ceil(service.stop_grace_period) * SECOND,
         "Healthcheck": {"Test": ["NONE"]},
-        "DNSConfig": {"Options": ["ndots:1"]},  # else the name of a service that is down takes 10 s to be refused
+        "DNSConfig": {"Options": ["ndots:1"]},  # else the lookup of a service that is down takes 10 s to fail
         "Configs": [file for file in files if isinstance(file, ConfigReference)],
         "Secrets": [file for file in files if isinstance(file, SecretReference)],
         "Init": True,
@@ -117,24 +118,27 @@ def _container(
 
 
 def _command(service: Service) -> list[str]:
-    """The service's command, with the image's Python, which may only be called python3."""
-    return ["python3" if word == "python" else word for word in service.command[:1]] + list(service.command[1:])
+    """Return the service's command with `python3` for `python`, since the image may have only that name."""
+    command = list(service.command)
+    if command[:1] == ["python"]:
+        command[0] = "python3"
+    return command
 
 
-def _labels(project: ComposeProject, service: Service, place: Placement) -> dict[str, str]:
+def _labels(project: ComposeProject, service: Service, placement: Placement) -> dict[str, str]:
     return {
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
         **own_labels(service),
-        labels.PORT: str(place.port),
-        labels.AUTHORITY: place.authority,
+        labels.PORT: str(placement.port),
+        labels.AUTHORITY: placement.authority,
         labels.CLIENTS: next((str(port.published) for port in service.ports), ""),
     }
 
 
-def _published(service: Service, place: Placement) -> list[dict[str, Any]]:
-    """The ports that the service's host opens: that of the supervisor, and those that the compose file publishes."""
-    ports = {place.port: place.port} | {port.target: port.published for port in service.ports}
+def _published_ports(service: Service, placement: Placement) -> list[dict[str, Any]]:
+    """Return the ports that the service's host opens: that of the supervisor, and those that the compose file publishes."""
+    ports = {placement.port: placement.port} | {port.target: port.published for port in service.ports}
     return [
         {"Protocol": "tcp", "TargetPort": target, "PublishedPort": published, "PublishMode": "host"}
         for target, published in ports.items()
@@ -142,7 +146,7 @@ def _published(service: Service, place: Placement) -> list[dict[str, Any]]:
 
 
 def zipped_code() -> bytes:
-    """The node's code as one archive, from which Python imports it. The same code makes the same bytes."""
+    """Return the node's code as one archive, from which Python imports it. The archive is reproducible."""
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
         for path, source in node_sources().items():

@@ -1,4 +1,4 @@
-"""A service as the swarm knows it: on which host it is, and whether its container runs. All else its supervisor says."""
+"""A service as the swarm reports it: its host, and whether its container runs. Its supervisor reports everything else."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from votesync_cli.engines.swarm.labels import Host
 
 @dataclass(frozen=True, slots=True)
 class Deployed:
-    """One service. `state` is running, restarting or dead, and `problem` says why it does not run.
+    """One service of the swarm. `state` is running, restarting or dead, and `problem` says why it does not run.
 
     The supervisor listens on `port` of `address`, and trusts `authority`; clients find a node on `client_port`, if
     that is published. `container` is the beginning of the container's id.
@@ -34,36 +34,39 @@ class Deployed:
 
     @classmethod
     def read(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> Deployed:
-        """From an item of `GET /services` and its attempts to run, newest first; `host` has its volume."""
+        """Build it from an item of `GET /services` and its tasks, newest first. `host` is the host with its volume."""
         spec = item["Spec"]
-        own_labels, image = spec["Labels"], str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
-        state, problem = _state(tasks, host.name if host is not None else "any host", image)
-        identity = str(((tasks[0]["Status"] if tasks else {}).get("ContainerStatus") or {}).get("ContainerID") or "")
+        service_labels = spec["Labels"]
+        image = str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+        state, problem = _state_and_problem(tasks, host.name if host is not None else "any host", image)
+        status = tasks[0]["Status"] if tasks else {}
+        container_id = str((status.get("ContainerStatus") or {}).get("ContainerID") or "")
         return cls(
-            service=str(own_labels[labels.SERVICE]),
-            role=str(own_labels[ROLE]),
-            id=int(own_labels[ID]),
-            config_hash=str(own_labels[HASH]),
+            service=str(service_labels[labels.SERVICE]),
+            role=str(service_labels[ROLE]),
+            id=int(service_labels[ID]),
+            config_hash=str(service_labels[HASH]),
             host=host.name if host is not None else "",
             address=host.address if host is not None else "",
-            port=int(own_labels[labels.PORT]),
+            port=int(service_labels[labels.PORT]),
             state=state,
-            client_port=str(own_labels.get(labels.CLIENTS, "")),
-            authority=str(own_labels.get(labels.AUTHORITY, "")),
+            client_port=str(service_labels.get(labels.CLIENTS, "")),
+            authority=str(service_labels.get(labels.AUTHORITY, "")),
             problem=problem,
-            container=identity[:12] or None,
+            container=container_id[:12] or None,
         )
 
     @property
     def title(self) -> str:
-        """How messages name it."""
+        """The name in messages, with the host."""
         return f"{self.service} on {self.host}" if self.host else self.service
 
 
-def _state(tasks: Sequence[Mapping[str, Any]], host: str, image: str) -> tuple[str, str]:
+def _state_and_problem(tasks: Sequence[Mapping[str, Any]], host: str, image: str) -> tuple[str, str]:
     if tasks and tasks[0]["Status"]["State"] == "running":
         return "running", ""
     failure = next((str(task["Status"]["Err"]) for task in tasks if task["Status"].get("Err")), "")
     if "No such image" in failure:
         return "dead", f"{host} has no image {image}. Load it there: docker save {image} | ssh {host} docker load"
-    return "restarting", f"The swarm has not started it on {host} yet{f': {failure}' if failure else ''}"
+    detail = f": {failure}" if failure else ""
+    return "restarting", f"The swarm has not started it on {host} yet{detail}"

@@ -1,4 +1,4 @@
-"""The swarm engine: Docker Swarm places, names, starts and removes the services; all else goes to their supervisors.
+"""The swarm engine: Docker Swarm places, names, starts and removes the services; their supervisors do everything else.
 
 Swarm has no exec, kill or pause on another host, and its logs are unordered. So each container has a small parent process that
 answers the operator (`node_runtime/supervisor.py`), also while its node is dead or paused.
@@ -29,8 +29,8 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject, Service
 
-_END = 64 * 1024  # bytes of a log in which its last lines are looked for
-_CLIENTS = 100  # supervisors of clients have ports that much above those of nodes
+_LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
+_CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
 
 
 class SwarmEngine(Engine):
@@ -64,30 +64,31 @@ class SwarmEngine(Engine):
         return placement.homes(self.manager, self.supervisors, project)
 
     def observe(self, project: ComposeProject) -> Sequence[Observed]:
-        """All services of the project in the swarm, as their supervisors see them."""
-        services, _ = each(self.supervisors.deployed(project).values(), lambda service: self._observed(project, service))
+        """Return all services of the project in the swarm, as their supervisors see them."""
+        services, _ = each(self.supervisors.deployed(project).values(), lambda service: self._observe_service(project, service))
         return sorted(services.values(), key=lambda service: (service.role == "client", service.id))
 
     def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Erase the files of the services that exist, and forget the volumes of all: they get new ones, perhaps elsewhere.
+        """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
 
-        Single nodes are no members any more, and whoever takes their seats joins the others.
+        Nodes that are named are former members. The next node with the same id joins the existing cluster.
         """
         for name in names or ():
-            self.manager.mark(project, name, labels.LEFT)  # first: an empty journal must not vote
+            self.manager.mark(project, name, labels.LEFT)  # recorded first, because a node with an empty journal must not vote
         existing = [name for name in self.supervisors.deployed(project) if names is None or name in names]
-        cleared, failed = each(existing, lambda name: self._clear(project, name))
+        cleared, failed = each(existing, lambda name: self._erase_data(project, name))
         kept = failed.keys() | (placement.unplace(self.manager, project, names) - cleared.keys())
         self.manager.unmark(project, names)
-        left = f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."
-        return [left] if kept else []
+        if not kept:
+            return []
+        return [f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."]
 
-    def _clear(self, project: ComposeProject, name: str) -> None:
-        self._end(project, name)
+    def _erase_data(self, project: ComposeProject, name: str) -> None:
+        self._stop_and_fetch_histories(project, name)
         self.supervisors.ask(project, name, "clear")
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove what is left in the swarm. The volumes stay on their hosts, and the hosts' labels say which."""
+        """Remove what is left in the swarm. The volumes stay on their hosts, and so do the host labels that name them."""
         removed = self.manager.teardown(project)
         shutil.rmtree(local_directory(project), ignore_errors=True)
         self.supervisors.forget(project)
@@ -102,32 +103,33 @@ class SwarmEngine(Engine):
         return target
 
     def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
-        """From the first copy that goes on there: each is a prefix of the furthest."""
+        """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""
         for node in project.nodes:
             with contextlib.suppress(VotesyncError), self.supervisors.link(project, node.name) as link:
-                if piece := link.ask("read", file=mirror.REMOTE_OUTPUT, start=place, wait=wait / len(project.nodes)).body:
-                    return piece
+                if chunk := link.ask("read", file=mirror.REMOTE_OUTPUT, start=place, wait=wait / len(project.nodes)).body:
+                    return chunk
         self.supervisors.forget(project)  # a node may have moved to another host
         return b""
 
     # --- one service ---
 
     def create(self, project: ComposeProject, service: Service) -> None:
-        """Create a service on the host that has its volume; if none has, on one that answers.
+        """Create a service on the host that has its volume, or else on a host that answers.
 
-        Raises: CommandFailed where it exists already, EnvironmentFault.
+        Raises: CommandFailed if it exists already, EnvironmentFault.
         """
         if service.name in self.supervisors.deployed(project):
             raise already_exists(service.name)
         placement.place(self.manager, self.supervisors, project, f", which has the fewest {service.role}s")
         host = labels.host_of(project, service.name, self.manager.hosts())
         if host is None:
-            raise EnvironmentFault(f"No host has a place for {service.name}.", "See `docker node ls`.")
-        port = self.manager.first_port(project) + service.id + (_CLIENTS if service.role == "client" else 0)
+            raise EnvironmentFault(f"No host is assigned to {service.name}.", "See `docker node ls`.")
+        port = self.manager.first_port(project) + service.id + (_CLIENT_PORT_OFFSET if service.role == "client" else 0)
         label = host.labels[labels.place_label(project, service.name)]
-        place = Placement(label, port, self.manager.network(project), authority_of(project).fingerprint)
-        run, image = secrets.token_hex(4), project.base_image or project.image
-        request = service_request(project, service, place, self._files(project, service), image=image, run=run)
+        location = Placement(label, port, self.manager.network(project), authority_of(project).fingerprint)
+        run = secrets.token_hex(4)
+        image = project.base_image or project.image
+        request = service_request(project, service, location, self._mounted_files(project, service), image=image, run=run)
         is_new = service.role == "node" and bool(service.command) and service.name not in self.manager.marks(project)
         self.manager.create(service.name, request)
         self.supervisors.forget(project)
@@ -150,7 +152,7 @@ class SwarmEngine(Engine):
                 self.seats.begin(project, name, link)
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
-        """SIGTERM, then SIGKILL after `timeout` seconds. Its container stays, so that the log and the files can be read."""
+        """Send SIGTERM, then SIGKILL after `timeout` seconds. The container stays, so its log and files remain readable."""
         self.supervisors.ask(project, name, "stop", timeout=timeout)
 
     def kill(self, project: ComposeProject, name: str) -> None:
@@ -165,43 +167,43 @@ class SwarmEngine(Engine):
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
         if name in self.supervisors.deployed(project):
-            with contextlib.suppress(VotesyncError):  # its host may be gone for good
-                self._end(project, name)
+            with contextlib.suppress(VotesyncError):  # its host may be permanently gone
+                self._stop_and_fetch_histories(project, name)
                 self.seats.undo_begin(project, name)
             self.manager.remove(project, name)
             self.supervisors.forget(project)
 
-    def _end(self, project: ComposeProject, name: str) -> None:
-        """Stop a service for good, and copy the histories that only its volume has."""
+    def _stop_and_fetch_histories(self, project: ComposeProject, name: str) -> None:
+        """Stop a service before its removal, and copy the histories that exist only in its volume."""
         self.stop(project, name, 5.0)
         with self.supervisors.link(project, name) as link:
             for file in mirror.remote_files(link) if project.services else ():
                 if mirror.is_history(file.name):
                     mirror.fetch(link, file, project.shared_dir / file.name.removeprefix("shared/"))
 
-    # --- what services say ---
+    # --- logs and requests ---
 
     def logs(
         self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
     ) -> Iterator[LogLine]:
-        def running() -> bool:
+        def any_running() -> bool:
             return any(service.service in names and service.state not in ENDED for service in self.observe(project))
 
         sync_logs(self.supervisors, project, names)
         paths = {name: mirrored_log(local_directory(project), name) for name in names}
         with kept_in_sync(self.supervisors, project, names if follow else ()):
-            yield from logs.read(paths, since, running if follow else None, sieve)
+            yield from logs.read(paths, since, any_running if follow else None, sieve)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         with self.supervisors.link(project, name) as link:
-            about = link.ask("look").header
-            start = max(0, int(about["log_size"]) - _END)
-            text = link.ask("read", file=about["log"], start=start).body.decode(errors="replace")
+            info = link.ask("look").header
+            start = max(0, int(info["log_size"]) - _LOG_TAIL_BYTES)
+            text = link.ask("read", file=info["log"], start=start).body.decode(errors="replace")
         lines = text.removesuffix("\n").split("\n") if text else []
         return lines[-count:] if count > 0 else []
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        """Its log; where its host cannot be reached, what is here of it, and then the error."""
+        """Yield a service's log. If its host cannot be reached, yield the local copy, then raise the error."""
         errors = sync_logs(self.supervisors, project, [name])
         with contextlib.suppress(FileNotFoundError), mirrored_log(local_directory(project), name).open("rb") as stream:
             yield from logs.pieces(stream, 1 << 20)
@@ -224,35 +226,42 @@ class SwarmEngine(Engine):
         assert isinstance(answer, dict)
         return answer
 
-    def _files(self, project: ComposeProject, service: Service) -> Sequence[MountedFile]:
-        """The node's code, and the keys of this service."""
+    def _mounted_files(self, project: ComposeProject, service: Service) -> Sequence[MountedFile]:
+        """Return the node's code, and the keys of this service."""
         authority = authority_of(project)
-        keys = authority.client(service.id) if service.role == "client" else authority.node(service.id)
+        is_client = service.role == "client"
+        keys = authority.client(service.id) if is_client else authority.node(service.id)
         files = [self.manager.file(project, "code", zipped_code(), CODE, is_secret=False)]
-        secret = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token)}
+        secret_files = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token)}
         if service.role == "node":
-            secret["read_token"] = str(authority.read_token)
-        for name, path in secret.items():
+            secret_files["read_token"] = str(authority.read_token)
+        for name, path in secret_files.items():
             files.append(self.manager.file(project, name, Path(path).read_bytes(), f"{SECRETS_DIR}/{name}", is_secret=True))
         return files
 
-    def _observed(self, project: ComposeProject, service: Deployed) -> Observed:
-        about: Mapping[str, Any] = {}
-        state, health, problem = service.state, "", service.problem
+    def _observe_service(self, project: ComposeProject, service: Deployed) -> Observed:
+        info: Mapping[str, Any] = {}
+        state = service.state
+        health = ""
+        problem = service.problem
         if state == "running":
             try:
                 with self.supervisors.link(project, service.service) as link:
-                    about = link.ask("look").header
-                    state = str(about["state"])
+                    info = link.ask("look").header
+                    state = str(info["state"])
                     if state == "created" and service.role == "node" and self.seats.has_begun(project, service.service):
-                        about = link.ask("look").header  # its first start may have ended meanwhile
-                        state, problem = ("dead", f"{JOURNAL_LOST}.") if about["state"] == "created" else (about["state"], "")
+                        info = link.ask("look").header  # ask again: its first start may have just completed
+                        state = str(info["state"])
+                        problem = ""
+                        if state == "created":
+                            state = "dead"
+                            problem = f"{JOURNAL_LOST}."
                     if service.role == "node" and state == "running":
-                        health = "unhealthy"
                         answer = link.ask("admin", timeout=2.0, request={"op": "health"}).header["answer"]
                         health = "healthy" if answer.get("healthy") is True else "unhealthy"
             except VotesyncError as error:
-                health, problem = "unhealthy", "" if about else error.message
+                health = "unhealthy"
+                problem = "" if info else error.message  # only a supervisor that does not answer counts as a problem
         return Observed(
             service=service.service,
             role=service.role,
@@ -260,9 +269,9 @@ class SwarmEngine(Engine):
             state=state,
             health=health,
             config_hash=service.config_hash,
-            pid=about.get("pid"),
+            pid=info.get("pid"),
             container=service.container,
-            exit_code=about.get("exit_code"),
+            exit_code=info.get("exit_code"),
             client_address=f"{service.address}:{service.client_port}" if service.client_port else None,
             host=service.host or None,
             problem=problem,

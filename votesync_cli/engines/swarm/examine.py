@@ -1,6 +1,6 @@
-"""Which ports are closed between which hosts: found out by a container on each, which tries to reach the others.
+"""Finds the ports that are blocked between hosts. A probe container on each host tries to reach the others.
 
-These are services of a project of its own, without a node in them, which is removed at the end.
+The probes are services of a temporary project. They run no node, and are removed at the end.
 """
 
 from __future__ import annotations
@@ -21,43 +21,49 @@ from votesync_cli.progress import redirect_progress, say
 from votesync_cli.project.services import ComposeProject, Service
 
 NAME = "votesync-doctor"
-_STARTS_WITHIN = 30.0  # seconds
+_START_TIMEOUT = 30.0  # seconds
 
 
 class _Target(NamedTuple):
-    """An address and a port to try, and which ports of which host that `needs`."""
+    """An address and a port to try. If that fails, `required_ports` are blocked on `host`."""
 
     host: str
-    needs: str
+    required_ports: str
     address: str
     port: int
 
 
 def examine(image: str) -> Mapping[str, Sequence[str]]:
-    """What is wrong with each host of the swarm, by its name; `image` has Python.
+    """Return the problems of each host of the swarm, by host name. `image` must have Python.
 
-    Raises: EnvironmentFault where the swarm does not start services.
+    Raises: EnvironmentFault if the swarm does not start services.
     """
     with contextlib.closing(SwarmEngine(Manager.connect())) as engine, tempfile.TemporaryDirectory() as directory:
         hosts = engine.manager.hosts()
         ready = [host for host in hosts if host.is_ready]
-        project = _project(Path(directory), len(ready), image)
+        project = _probe_project(Path(directory), len(ready), image)
         try:
             with redirect_progress(lambda _: None):
                 for service in project.services:
                     engine.create(project, service)
             say(f"Trying the ports between {len(ready)} hosts")
-            problems = list(_problems(engine, project, ready))
+            problems = list(_find_problems(engine, project, ready))
         finally:
             for service in project.services:
                 engine.remove(project, service.name)
             engine.discard(project)
             engine.teardown(project)
     down = "it is down, or cannot reach port 2377/tcp of a manager (`docker node ls`)"
-    return {host.name: [what for name, what in problems if name == host.name] if host.is_ready else [down] for host in hosts}
+    by_host = {}
+    for host in hosts:
+        if host.is_ready:
+            by_host[host.name] = [problem for name, problem in problems if name == host.name]
+        else:
+            by_host[host.name] = [down]
+    return by_host
 
 
-def _project(directory: Path, count: int, image: str) -> ComposeProject:
+def _probe_project(directory: Path, count: int, image: str) -> ComposeProject:
     services = [
         Service(name=f"host_{number}", role="node", id=number, image=image, command=(), environment={"CLUSTER": NAME})
         for number in range(count)
@@ -65,9 +71,9 @@ def _project(directory: Path, count: int, image: str) -> ComposeProject:
     return ComposeProject(name=NAME, directory=directory, file=directory / "compose.yml", services=tuple(services))
 
 
-def _problems(engine: SwarmEngine, project: ComposeProject, hosts: Sequence[Host]) -> Iterator[tuple[str, str]]:
-    """What cannot be reached, each with the name of its host."""
-    for _ in ticks(_STARTS_WITHIN):
+def _find_problems(engine: SwarmEngine, project: ComposeProject, hosts: Sequence[Host]) -> Iterator[tuple[str, str]]:
+    """Yield (host name, problem) for everything that cannot be reached."""
+    for _ in ticks(_START_TIMEOUT):
         silent = {service.service: service for service in engine.observe(project) if service.problem}
         if not silent or any(service.state == "dead" for service in silent.values()):  # dead: it has no image
             break
@@ -82,4 +88,4 @@ def _problems(engine: SwarmEngine, project: ComposeProject, hosts: Sequence[Host
         engine.supervisors.ask(project, probe.service, "reach", 3.0, host=target.address, port=target.port)
 
     _, failed = each(product(probes, targets), reach)
-    yield from ((target.host, f"{target.needs} is closed for {probe.host}") for probe, target in failed)
+    yield from ((target.host, f"{target.required_ports} is closed for {probe.host}") for probe, target in failed)

@@ -1,4 +1,4 @@
-"""Whether a project can run in this swarm."""
+"""Checks before `up` that a project can run in this swarm."""
 
 from __future__ import annotations
 
@@ -20,22 +20,20 @@ def check_fitness(manager: Manager, supervisors: Supervisors, project: ComposePr
         raise EnvironmentFault(
             "Nodes on several hosts cannot share one file.", "Give each node a copy: `votesync up --engine swarm --copies`."
         )
-    narrow = sorted({port.host for node in project.nodes for port in node.ports} - {"", "0.0.0.0", "[::]"})
-    if narrow or not project.is_secured:
-        raise EnvironmentFault(
-            f"Docker Swarm publishes ports on all addresses of a host, not on {narrow[0]} only."
-            if narrow
-            else "Nodes on several hosts always use TLS and a token.",
-            "Use `votesync up --engine swarm --listen 0.0.0.0 --no-insecure`, and a firewall to shut others out.",
-        )
-    ours = authority_of(project).fingerprint
-    if any(service.authority != ours for service in supervisors.deployed(project).values()):
+    hint = "Use `votesync up --engine swarm --listen 0.0.0.0 --no-insecure`, and a firewall to shut others out."
+    addresses = sorted({port.host for node in project.nodes for port in node.ports} - {"", "0.0.0.0", "[::]"})
+    if addresses:
+        raise EnvironmentFault(f"Docker Swarm publishes ports on all addresses of a host, not on {addresses[0]} only.", hint)
+    if not project.is_secured:
+        raise EnvironmentFault("Nodes on several hosts always use TLS and a token.", hint)
+    fingerprint = authority_of(project).fingerprint
+    if any(service.authority != fingerprint for service in supervisors.deployed(project).values()):
         raise EnvironmentFault(
             f"A project named {project.name} already runs in this swarm, started from another directory.",
             "Give this one another name (-p NAME), or remove the other one: `votesync down --engine swarm`.",
         )
     has_run = (project.state_dir / "data" / MEMBERS).exists()  # then only the keys were lost (docs/HOSTS.md)
-    if not has_run and manager.owners(project) - {ours}:
+    if not has_run and manager.owners(project) - {fingerprint}:
         raise EnvironmentFault(
             f"A project named {project.name} has its journals in this swarm, started from another directory.",
             "Give this one another name: -p NAME.",

@@ -1,7 +1,7 @@
-"""What in a swarm belongs to a project, and on which host each of its services has its place.
+"""The labels that say what belongs to a project in a swarm, and which host each of its services runs on.
 
-A service stays where its journal is. So its host has a label, `votesync.<project>.<service>=<volume>`, which outlives `down`;
-the next `up` finds the same volume again. Whoever moves a service by hand moves the label.
+A service stays where its journal is. So its host has the label `votesync.<project>.<service>=<volume>`, which outlives `down`
+and lets the next `up` find the same volume. To move a service by hand, move the label.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from votesync_cli.project.services import ComposeProject
 PROJECT = "io.votesync.project"
 SERVICE = "io.votesync.service"
 PORT = "io.votesync.port"
-CLIENTS = "io.votesync.client-port"  # that its host publishes
-AUTHORITY = "io.votesync.authority"  # whose certificates its supervisor accepts
-MARK = "io.votesync.mark"  # of a config that says that a node has a journal, wherever that is now
-LEFT = "io.votesync.left"  # of a config that says that a member has left its seat: whoever takes it is another one
-HEARTBEAT = "io.votesync.heartbeat"  # the swarm's own label: its heartbeat before and now; one more for each project
-ADDRESS = "votesync.address"  # a host's label: where the operator reaches it, if that is not where the other hosts do
+CLIENTS = "io.votesync.client-port"  # the client port that the service's host publishes
+AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's supervisor accepts
+MARK = "io.votesync.mark"  # on a config that records that a node has a journal, wherever that is now
+LEFT = "io.votesync.left"  # on a config that records that a member was removed: the next node with its id is a new one
+HEARTBEAT = "io.votesync.heartbeat"  # on the swarm: the original and the current period; plus one label per project
+ADDRESS = "votesync.address"  # on a host: its address for the operator, if that differs from the one for other hosts
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A machine of the swarm. The operator reaches it at `address`, the other hosts at `joined`; `labels` are its own."""
+    """A machine of the swarm. The operator reaches it at `address`, and the other hosts at `swarm_address`."""
 
     id: str
     name: str
@@ -38,11 +38,13 @@ class Host:
 
     @classmethod
     def read(cls, node: Mapping[str, Any]) -> Host:
-        """From an item of `GET /nodes`."""
-        spec, status, manager = node["Spec"], node["Status"], node.get("ManagerStatus") or {}
+        """Build it from an item of `GET /nodes`."""
+        spec = node["Spec"]
+        status = node["Status"]
+        manager = node.get("ManagerStatus") or {}
         labels = spec.get("Labels") or {}
         reported = str(status.get("Addr") or "")
-        if reported in {"", "0.0.0.0", "127.0.0.1"}:  # a manager that leads does not know its own
+        if reported in {"", "0.0.0.0", "127.0.0.1"}:  # the leading manager does not report its own address here
             reported = str(manager.get("Addr") or "").rpartition(":")[0].strip("[]")
         return cls(
             id=str(node["ID"]),
@@ -59,20 +61,20 @@ class Host:
 
 
 def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
-    """The filter for all that the project has in the swarm."""
+    """Return the filter for all that the project has in the swarm."""
     return {"label": [f"{PROJECT}={project.name}"]}
 
 
 def place_label(project: ComposeProject, service: str) -> str:
-    """The label of the host that has the service's volume."""
+    """Return the label of the host that has the service's volume."""
     return f"votesync.{project.name}.{service}"
 
 
-def volume_name(project: ComposeProject, service: str, place: str) -> str:
-    """The volume of a service; `place` is the value of its label."""
-    return f"{project.name}_{service}_{place}"
+def volume_name(project: ComposeProject, service: str, volume_id: str) -> str:
+    """Return the name of a service's volume. `volume_id` is the value of its placement label."""
+    return f"{project.name}_{service}_{volume_id}"
 
 
 def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Host | None:
-    """The host that has the service's volume."""
+    """Return the host that has the service's volume."""
     return next((host for host in hosts if place_label(project, service) in host.labels), None)

@@ -14,19 +14,19 @@ from votesync_cli.engines.base import no_response
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 CONNECT_SECONDS = 2.0
-_SLACK = 5.0  # seconds that a reply may take, more than the request allows for its work
-_DOCTOR = "`votesync doctor --engine swarm` shows which hosts and ports cannot be reached."
+_REPLY_MARGIN = 5.0  # seconds that a reply may take beyond the timeout of the request
+_DOCTOR_HINT = "`votesync doctor --engine swarm` shows which hosts and ports cannot be reached."
 
 
 class SupervisorReply(NamedTuple):
-    """What the supervisor said, and the bytes after it."""
+    """A supervisor's reply: the JSON header, and the bytes that follow it."""
 
     header: dict[str, Any]
     body: bytes
 
 
 class SupervisorLink:
-    """One connection, for one request after the other. `title` names the service and its host in errors."""
+    """A connection to a supervisor, for one request at a time. `title` names the service and its host in errors."""
 
     def __init__(self, connection: socket.socket, title: str) -> None:
         self._connection = connection
@@ -34,27 +34,27 @@ class SupervisorLink:
         self._title = title
 
     def ask(self, op: str, body: bytes = b"", timeout: float = 5.0, **request: object) -> SupervisorReply:
-        """Send a request and wait for its reply; `timeout` is what the work on the other side may take, in seconds.
+        """Send a request and wait for its reply; `timeout` is how many seconds the supervisor may work on it.
 
-        Raises: CommandFailed where it is refused, TimedOut, EnvironmentFault where the connection is lost.
+        Raises: CommandFailed if it is refused, TimedOut, EnvironmentFault if the connection is lost.
         """
         line = json.dumps({"op": op, "timeout": timeout, **request, "body": len(body)}).encode()
         try:
-            self._connection.settimeout(timeout + _SLACK)
+            self._connection.settimeout(timeout + _REPLY_MARGIN)
             self._connection.sendall(line + b"\n" + body)
             header = json.loads(self._stream.readline())
             data = self._stream.read(header["body"])
             if len(data) < header["body"]:
-                raise ValueError("it ended within a reply")
+                raise ValueError("the reply is incomplete")
         except TimeoutError:
-            raise no_response(self._title, timeout, _DOCTOR) from None
+            raise no_response(self._title, timeout, _DOCTOR_HINT) from None
         except (OSError, ValueError) as error:
-            raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR) from None
+            raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR_HINT) from None
         if header.get("ok") is not True:
-            raise self._refusal(header, timeout)
+            raise self._refusal_error(header, timeout)
         return SupervisorReply(header, data)
 
-    def _refusal(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
+    def _refusal_error(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
         if header.get("kind") == "TimeoutError":
             return no_response(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
@@ -66,25 +66,25 @@ class SupervisorLink:
 def connected(
     address: str, port: int, title: str, context: ssl.SSLContext | None, who: tuple[str, int] | None = None
 ) -> Iterator[SupervisorLink]:
-    """Connect to a supervisor; without a `context` plainly, as on loopback. `who`: the role and id of its service.
+    """Connect to a supervisor, with TLS if there is a `context`. `expected` is the role and id of its service.
 
-    Raises: EnvironmentFault where it cannot be reached, or has the certificate of another service.
+    Raises: EnvironmentFault if it cannot be reached, or has the certificate of another service.
     """
     try:
         connection = socket.create_connection((address, port), CONNECT_SECONDS)
     except OSError as error:
         raise EnvironmentFault(
-            f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_DOCTOR}"
+            f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_DOCTOR_HINT}"
         ) from None
     with connection:
         try:
-            link = context.wrap_socket(connection) if context is not None else connection
+            sock = context.wrap_socket(connection) if context is not None else connection
         except OSError as error:
             raise EnvironmentFault(
                 f"{title} and this machine do not trust each other ({error}).",
                 "Use the directory that it was started from. If its keys are lost: `votesync down`, then `votesync up`.",
             ) from None
-        with link:
-            if isinstance(link, ssl.SSLSocket) and who not in {None, identity(link)[1:3]}:
-                raise EnvironmentFault(f"At {address}:{port}, another service answers than {title}.", _DOCTOR)
-            yield SupervisorLink(link, title)
+        with sock:
+            if isinstance(sock, ssl.SSLSocket) and who not in {None, identity(sock)[1:3]}:
+                raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _DOCTOR_HINT)
+            yield SupervisorLink(sock, title)

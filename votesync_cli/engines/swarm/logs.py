@@ -1,7 +1,7 @@
-"""Keeps copies of the logs of services on other hosts, which are then read like those of local processes.
+"""Keeps local copies of the logs of services on other hosts. The copies are read like the logs of local processes.
 
-A log only grows, so only what is new is fetched, and several programs may do it at the same time: they write the same bytes to
-the same places. What its supervisor has thinned out before anybody fetched it is a hole in the copy, too.
+A log only grows, so only new bytes are fetched. Several programs may do that at the same time, since they write the same bytes
+at the same offsets. Lines that the supervisor deleted before they were fetched are a hole in the copy too.
 """
 
 from __future__ import annotations
@@ -25,100 +25,104 @@ from votesync_cli.project.services import ComposeProject
 
 COPY_BYTES = 3 * LOG_BYTES
 
-_OVERLAP = 256  # bytes that tell whether a log still goes on where its copy ends
-_PIECE = 4 * 1024 * 1024  # bytes that a supervisor sends at a time
-_FOLLOW = 5.0  # seconds that a supervisor waits for new lines before it says that there are none
-_AGAIN = 1.0  # seconds until a host that cannot be reached is tried again
+_OVERLAP = 256  # bytes that are compared to check that a log still matches the end of its copy
+_CHUNK_BYTES = 4 * 1024 * 1024  # bytes that a supervisor sends at a time
+_FOLLOW_TIMEOUT = 5.0  # seconds that a supervisor waits for new lines before it says that there are none
+_RETRY_DELAY = 1.0  # seconds until a host that cannot be reached is tried again
 
 
 def sync_logs(supervisors: Supervisors, project: ComposeProject, names: Sequence[str]) -> Mapping[str, VotesyncError]:
-    """Fetch what is new in these logs; returns why that was not possible for some."""
+    """Fetch the new lines of these logs. Return the errors by service."""
 
     def sync(name: str) -> None:
         with supervisors.link(project, name) as link:
             sync_log(link, local_directory(project), name)
 
-    return each(names, sync)[1]
+    _, errors = each(names, sync)
+    return errors
 
 
 @contextlib.contextmanager
 def kept_in_sync(supervisors: Supervisors, project: ComposeProject, names: Sequence[str]) -> Iterator[None]:
     """Keep the copies of these logs up to date while the block runs, whatever happens to their hosts."""
-    over = threading.Event()
+    stopped = threading.Event()
 
     def follow(name: str) -> None:
-        while not over.is_set():
+        while not stopped.is_set():
             with contextlib.suppress(VotesyncError), supervisors.link(project, name) as link:
-                while not over.is_set():
-                    sync_log(link, local_directory(project), name, _FOLLOW)
-            over.wait(_AGAIN)
+                while not stopped.is_set():
+                    sync_log(link, local_directory(project), name, _FOLLOW_TIMEOUT)
+            stopped.wait(_RETRY_DELAY)
 
     for name in names:
         threading.Thread(target=follow, args=[name], name=f"log-{name}", daemon=True).start()
     try:
         yield
     finally:
-        over.set()
+        stopped.set()
 
 
 def mirrored_log(directory: Path, service: str) -> Path:
-    """The copy of a service's log; a link, which points to another file once the service was created anew."""
+    """Return the path of a service's copied log. It is a symlink, which changes when the service is recreated."""
     return directory / f"{service}.log"
 
 
 def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 0.0, limit: int = COPY_BYTES) -> int:
-    """Fetch what the log has more than its copy; where that is nothing, wait up to `wait` seconds for it. Returns the bytes.
+    """Fetch the bytes that the copy lacks, and return how many. If there are none, wait up to `wait` seconds for some.
 
-    The copy keeps up to `limit` bytes of the lines that its host has dropped. Raises: VotesyncError.
+    The copy keeps up to `limit` bytes of the lines that its host has deleted.
+
+    Raises: VotesyncError.
     """
-    about = link.ask("look").header
-    name = str(about["log"])
-    path, copy = mirrored_log(directory, service), directory / f"{service}.{name}"
+    info = link.ask("look").header
+    name = str(info["log"])
+    symlink = mirrored_log(directory, service)
+    copy = directory / f"{service}.{name}"
     make_directory(directory)
     with using(directory), os.fdopen(os.open(copy, os.O_RDWR | os.O_CREAT, 0o644), "rb+") as out:
-        if not path.is_symlink() or path.readlink() != Path(copy.name):
-            _point(path, copy)
-        start = at = out.seek(0, os.SEEK_END)
-        overlap = platform.read_at(out.fileno(), _OVERLAP, max(0, at - _OVERLAP))
-        is_there = at - len(overlap) >= int(about["thinned"])  # else there is nothing left to compare it with
-        if overlap and is_there and not link.ask("read", file=name, start=at - len(overlap)).body.startswith(overlap):
+        if not symlink.is_symlink() or symlink.readlink() != Path(copy.name):
+            _switch_symlink(symlink, copy)
+        start = offset = out.seek(0, os.SEEK_END)
+        overlap = platform.read_at(out.fileno(), _OVERLAP, max(0, offset - _OVERLAP))
+        can_compare = offset - len(overlap) >= int(info["thinned"])  # else the host has deleted these bytes
+        if overlap and can_compare and not link.ask("read", file=name, start=offset - len(overlap)).body.startswith(overlap):
             out.truncate(0)  # its host lost power, and with it the end of the log
-            start = at = 0
-        still_on_host = int(about["log_size"]) - int(about["thinned"])
+            start = offset = 0
+        still_on_host = int(info["log_size"]) - int(info["thinned"])
         if sys.platform == "linux" and platform.disk_space(os.fstat(out.fileno())) > still_on_host + limit:
-            _drop_thinned_lines(link, name, out.fileno(), int(about["thinned"]))
+            _drop_thinned_lines(link, name, out.fileno(), int(info["thinned"]))
         while True:
-            header, piece = link.ask("read", file=name, wait=wait, start=at)
-            platform.write_at(out.fileno(), piece, header["start"])
-            if header["length"] < _PIECE:
-                return int(header["start"]) + len(piece) - start
-            at = int(header["start"]) + _PIECE
+            header, chunk = link.ask("read", file=name, wait=wait, start=offset)
+            platform.write_at(out.fileno(), chunk, header["start"])
+            if header["length"] < _CHUNK_BYTES:
+                return int(header["start"]) + len(chunk) - start
+            offset = int(header["start"]) + _CHUNK_BYTES
 
 
-def _drop_thinned_lines(link: SupervisorLink, name: str, handle: int, end: int) -> None:
+def _drop_thinned_lines(link: SupervisorLink, name: str, fd: int, end: int) -> None:
     """Make the first `end` bytes of a copy equal to the log on the host, where they are mostly holes.
 
     Raises: VotesyncError, OSError.
     """
     kept = []
-    at = 0
-    while at < end:  # first, so that a lost connection leaves the copy as it is
-        header, piece = link.ask("read", file=name, start=at)
+    offset = 0
+    while offset < end:  # fetch before writing, so that a lost connection leaves the copy unchanged
+        header, chunk = link.ask("read", file=name, start=offset)
         start = int(header["start"])
-        kept += [(start + line.start(), line[0]) for line in re.finditer(rb"[^\0]+", piece[: max(0, end - start)])]
-        at = start + _PIECE
+        kept += [(start + line.start(), line[0]) for line in re.finditer(rb"[^\0]+", chunk[: max(0, end - start)])]
+        offset = start + _CHUNK_BYTES
     if end:
-        punch_hole(handle, 0, end)
-    for offset, lines in kept:
-        platform.write_at(handle, lines, offset)
+        punch_hole(fd, 0, end)
+    for start, lines in kept:
+        platform.write_at(fd, lines, start)
 
 
-def _point(path: Path, copy: Path) -> None:
-    """Let the link point to this copy, and remove the others."""
-    draft = path.with_name(f".{path.name}.{os.getpid()}")
-    draft.unlink(missing_ok=True)
-    draft.symlink_to(copy.name)
-    draft.replace(path)
+def _switch_symlink(path: Path, copy: Path) -> None:
+    """Point the symlink `path` at this copy, and remove the older copies."""
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    temporary.unlink(missing_ok=True)
+    temporary.symlink_to(copy.name)
+    temporary.replace(path)
     for old in path.parent.glob(f"{path.stem}.log-*"):
         if old != copy:
             old.unlink()

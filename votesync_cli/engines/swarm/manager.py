@@ -1,7 +1,7 @@
 """One manager of a Docker Swarm: its hosts, and the services, networks, configs and secrets of a project.
 
-A manager that comes back after a cut can force an election; for some seconds the swarm then changes nothing. So everything is
-tried again for a while.
+A manager that rejoins after a partition can force an election, during which the swarm accepts no changes. So every call is
+retried for a while.
 """
 
 from __future__ import annotations
@@ -30,11 +30,13 @@ from votesync_cli.progress import say
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
 
-_HEARTBEAT = 120  # seconds between two reports of a host that suit votesync; without three, the swarm replaces its containers
+_RECOMMENDED_HEARTBEAT = (
+    120  # recommended seconds between a host's heartbeats; after three missed ones, its containers are replaced
+)
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"
 _POLL = 0.5  # seconds between two attempts
 ELECTION = 30.0  # seconds in which the managers elect a leader
-_LEADERLESS = (
+_NO_LEADER_ERRORS = (
     "does not have a leader",
     "lost quorum",
     "deadline exceeded",
@@ -43,11 +45,14 @@ _LEADERLESS = (
     "unavailable",
     "out of sequence",
 )
-_FIRST_PORT, _PORTS, _LAST_PORT = 9000, 200, 30_000  # for supervisors: 100 nodes and 100 clients a project
+# The ports of supervisors.
+_FIRST_PORT = 9000
+_LAST_PORT = 30_000
+_PORTS_PER_PROJECT = 200  # 100 nodes and 100 clients
 
 
 class Manager:
-    """The Docker Engine of a manager. Methods raise EnvironmentFault where the swarm cannot do what they say."""
+    """The Docker Engine of a manager. Methods raise EnvironmentFault if the swarm cannot do what is requested."""
 
     def __init__(self, api: APIClient) -> None:
         self._api: Any = api  # the stubs have no types for what a swarm needs
@@ -56,9 +61,9 @@ class Manager:
     def connect(cls) -> Manager:
         """Connect to the engine that the docker command would use.
 
-        Raises: EnvironmentFault where it does not answer, or manages no swarm.
+        Raises: EnvironmentFault if it does not answer, or manages no swarm.
         """
-        api, info = open_api(ELECTION)  # during one, no manager says anything
+        api, info = open_api(ELECTION)  # no manager answers during an election
         swarm = info.get("Swarm") or {}
         if swarm.get("ControlAvailable"):
             return cls(api)
@@ -78,20 +83,21 @@ class Manager:
         self._api.close()
 
     def hosts(self, patience: float = ELECTION) -> Sequence[Host]:
-        """All hosts of the swarm."""
-        return [Host.read(node) for node in self._do("list the hosts", self._api.nodes, patience=patience)]
+        """Return all hosts of the swarm."""
+        return [Host.read(node) for node in self._call_with_retries("list the hosts", self._api.nodes, timeout=patience)]
 
     def be_patient(self, project: ComposeProject, asked: str) -> None:
-        """Let the swarm give silent hosts more time while this project exists, if that is `asked` for: seconds between reports.
+        """Set the swarm's heartbeat period to `seconds` while this project exists, so that silent hosts get more time.
 
-        The setting is the whole swarm's, so labels of the swarm say what it was, and for which projects it was changed.
+        If `seconds` is empty, only warn about a short period. The setting applies to the whole swarm, so labels on the swarm
+        record its original value and the projects that changed it.
         """
         if not asked:
-            period = _period(self._do("inspect the swarm", self._api.inspect_swarm)["Spec"])
-            if 0 < period < _HEARTBEAT * SECOND and not self.deployed(project):
+            period = _heartbeat_period(self._call_with_retries("inspect the swarm", self._api.inspect_swarm)["Spec"])
+            if 0 < period < _RECOMMENDED_HEARTBEAT * SECOND and not self.deployed(project):
                 say(
                     f"The swarm replaces the containers of a host that is silent for {3 * period // SECOND} s."
-                    f" {HEARTBEAT_VARIABLE}={_HEARTBEAT} gives it more time (docs/HOSTS.md)."
+                    f" {HEARTBEAT_VARIABLE}={_RECOMMENDED_HEARTBEAT} gives it more time (docs/HOSTS.md)."
                 )
             return
         if not asked.isdecimal() or not 1 <= int(asked) <= 3600:
@@ -99,36 +105,41 @@ class Manager:
 
         def change(spec: dict[str, Any]) -> None:
             swarm_labels = spec["Labels"]
-            before, now = swarm_labels.get(labels.HEARTBEAT, str(_period(spec))).split()[0], int(asked) * SECOND
-            swarm_labels |= {labels.HEARTBEAT: f"{before} {now}", f"{labels.HEARTBEAT}.{project.name}": ""}
-            spec["Dispatcher"] = {"HeartbeatPeriod": now}
+            original = swarm_labels.get(labels.HEARTBEAT, str(_heartbeat_period(spec))).split()[0]
+            requested = int(asked) * SECOND
+            swarm_labels |= {labels.HEARTBEAT: f"{original} {requested}", f"{labels.HEARTBEAT}.{project.name}": ""}
+            spec["Dispatcher"] = {"HeartbeatPeriod": requested}
 
         say(f"Hosts of the swarm report every {asked} s, until `votesync down` restores what was set before")
         self._change_swarm(change)
 
     def be_as_before(self, project: ComposeProject) -> None:
-        """Undo `be_patient`, unless another project still wants it or somebody has changed the setting since."""
+        """Undo `set_heartbeat`, unless another project still needs it or somebody has changed the setting since."""
 
         def change(spec: dict[str, Any]) -> None:
             swarm_labels = spec["Labels"]
             swarm_labels.pop(f"{labels.HEARTBEAT}.{project.name}", None)
             if labels.HEARTBEAT in swarm_labels and not any(name.startswith(f"{labels.HEARTBEAT}.") for name in swarm_labels):
-                before, ours = map(int, swarm_labels.pop(labels.HEARTBEAT).split())
-                spec["Dispatcher"] = {"HeartbeatPeriod": before if _period(spec) == ours else _period(spec)}
+                original, requested = map(int, swarm_labels.pop(labels.HEARTBEAT).split())
+                current = _heartbeat_period(spec)
+                spec["Dispatcher"] = {"HeartbeatPeriod": original if current == requested else current}
 
         self._change_swarm(change)
 
     def _change_swarm(self, change: Callable[[dict[str, Any]], None]) -> None:
-        """Change the swarm's own settings, unless they are as they should be."""
+        """Apply `change` to the swarm's settings, and update the swarm if it changed anything."""
 
         def attempt() -> None:
             swarm = self._api.inspect_swarm()
             spec = copy.deepcopy(swarm["Spec"]) | {"Labels": dict(swarm["Spec"].get("Labels") or {})}
             change(spec)
-            if (spec["Labels"], _period(spec)) != (swarm["Spec"].get("Labels") or {}, _period(swarm["Spec"])):
+            if (spec["Labels"], _heartbeat_period(spec)) != (
+                swarm["Spec"].get("Labels") or {},
+                _heartbeat_period(swarm["Spec"]),
+            ):
                 self._api.update_swarm(swarm["Version"]["Index"], swarm_spec=spec)
 
-        self._do("change the swarm's heartbeat", attempt)
+        self._call_with_retries("change the swarm's heartbeat", attempt)
 
     def label(self, host: str, changes: Mapping[str, str | None]) -> None:
         """Set labels of a host; None removes one."""
@@ -139,10 +150,10 @@ class Manager:
             updated = kept | {name: value for name, value in changes.items() if value is not None}
             self._api.update_node(host, node["Version"]["Index"], {**node["Spec"], "Labels": updated})
 
-        self._do("label a host", change)
+        self._call_with_retries("label a host", change)
 
     def deployed(self, project: ComposeProject, patience: float = ELECTION) -> list[Deployed]:
-        """The project's services; `patience` in seconds, where the managers are electing a leader."""
+        """Return the project's services. `timeout` is how many seconds to wait if the managers are electing a leader."""
         services = self._list("services", labels.swarm_filter(project), patience)
         if not services:
             return []
@@ -159,73 +170,82 @@ class Manager:
         ]
 
     def first_port(self, project: ComposeProject) -> int:
-        """The port of the supervisor of node 0: the one it has, or the first of a free range."""
+        """Return the port of node 0's supervisor: the current one, or the first port of a free range."""
         taken = set[int]()
         for item in self._list("services", {}):
             service_labels = item["Spec"].get("Labels") or {}
             if service_labels.get(labels.PROJECT) == project.name and labels.PORT in service_labels:
-                return int(service_labels[labels.PORT]) // _PORTS * _PORTS
+                return int(service_labels[labels.PORT]) // _PORTS_PER_PROJECT * _PORTS_PER_PROJECT
             ports = (item["Spec"].get("EndpointSpec") or {}).get("Ports") or ()
             taken |= {int(port.get("PublishedPort") or 0) for port in ports}
-        for first in range(_FIRST_PORT, _LAST_PORT, _PORTS):
-            if taken.isdisjoint(range(first, first + _PORTS)):
+        for first in range(_FIRST_PORT, _LAST_PORT, _PORTS_PER_PROJECT):
+            if taken.isdisjoint(range(first, first + _PORTS_PER_PROJECT)):
                 return first
         raise EnvironmentFault("No range of ports is free in this swarm.", "Remove services that publish ports.")
 
     def network(self, project: ComposeProject) -> str:
-        """The id of the project's overlay network, which is created if there is none."""
+        """Return the id of the project's overlay network, which is created if there is none."""
         if networks := self._list("networks", labels.swarm_filter(project)):
             return str(networks[0]["Id"])
         settings = {"driver": "overlay", "attachable": True, "labels": {labels.PROJECT: project.name}, "check_duplicate": True}
-        return str(self._do("create the network", lambda: self._api.create_network(network_name(project), **settings))["Id"])
+        return str(
+            self._call_with_retries("create the network", lambda: self._api.create_network(network_name(project), **settings))[
+                "Id"
+            ]
+        )
 
     def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
-        """A config or a secret with this content, which is created unless it exists. Neither can ever change."""
-        full = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
+        """Return a config or a secret with this content, and create it if needed. Both are immutable in a swarm."""
+        full_name = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
         kind = "secret" if is_secret else "config"
-        make = self._api.create_secret if is_secret else self._api.create_config
+        create = self._api.create_secret if is_secret else self._api.create_config
 
-        def stored() -> list[str]:
-            return [str(item["ID"]) for item in self._list(f"{kind}s", {"name": full}) if item["Spec"]["Name"] == full]
+        def find_ids() -> list[str]:
+            return [
+                str(item["ID"]) for item in self._list(f"{kind}s", {"name": full_name}) if item["Spec"]["Name"] == full_name
+            ]
 
-        if not (ids := stored()):
-            self._once(f"store a {kind}", lambda: make(full, data, labels={labels.PROJECT: project.name}))
-            ids = stored()
-        identity = ids[0] if ids else full  # then the swarm says that it has no such file
-        return SecretReference(identity, full, target, mode=0o400) if is_secret else ConfigReference(identity, full, target)
+        if not (ids := find_ids()):
+            self._create_once(f"store a {kind}", lambda: create(full_name, data, labels={labels.PROJECT: project.name}))
+            ids = find_ids()
+        file_id = ids[0] if ids else full_name  # without an id, the swarm will report the missing file
+        if is_secret:
+            return SecretReference(file_id, full_name, target, mode=0o400)
+        return ConfigReference(file_id, full_name, target)
 
     def marks(self, project: ComposeProject, kind: str = labels.MARK) -> dict[str, str]:
-        """The nodes that have been started with an empty journal once, and the ids of the configs that say so.
+        """Return the nodes that were once started with an empty journal, each with the id of the config that records this.
 
-        With `labels.LEFT`, those whose seats were left by a member.
+        With `labels.MEMBER_REMOVED`, return the nodes that were removed from the members instead.
         """
         configs = self._list("configs", {"label": [f"{kind}={project.name}"]})
         return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in configs}
 
     def owners(self, project: ComposeProject) -> set[str]:
-        """The authorities of those who started the nodes that left journals under this name."""
+        """Return the fingerprints of the CAs whose nodes have left journals under this project name."""
         configs = self._list("configs", {"label": [f"{labels.MARK}={project.name}"]})
         return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in configs} - {""}
 
     def mark(self, project: ComposeProject, name: str, kind: str = labels.MARK) -> None:
-        """Note that a node has a journal from now on, or with `labels.LEFT` that a member has left its seat.
+        """Record that a node has a journal, or with `labels.MEMBER_REMOVED` that it was removed from the members.
 
-        The managers keep that, whatever becomes of the node's host.
+        The managers keep the record, whatever happens to the node's host.
         """
-        mark_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint}
-        title = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
-        self._once(f"mark {name}", lambda: self._api.create_config(title, name.encode(), labels=mark_labels))
+        marker_labels = {kind: project.name, labels.SERVICE: name, labels.AUTHORITY: authority_of(project).fingerprint}
+        config_name = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
+        self._create_once(f"mark {name}", lambda: self._api.create_config(config_name, name.encode(), labels=marker_labels))
 
     def unmark(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
-        """Let these nodes start with an empty journal again; or all, as a new cluster."""
-        for kind in (labels.MARK,) if names is not None else (labels.LEFT, labels.MARK):
-            for name, identity in self.marks(project, kind).items():
+        """Allow these nodes to start with an empty journal again. Without `names`, allow all of them, as a new cluster."""
+        kinds = [labels.LEFT, labels.MARK] if names is None else [labels.MARK]
+        for kind in kinds:
+            for name, config_id in self.marks(project, kind).items():
                 if names is None or name in names:
-                    self._remove(f"unmark {name}", self._api.remove_config, identity)
+                    self._remove(f"unmark {name}", self._api.remove_config, config_id)
 
     def create(self, name: str, request: Mapping[str, Any]) -> None:
         """Create a service."""
-        self._once(f"create {name}", lambda: self._api.create_service(**request))
+        self._create_once(f"create {name}", lambda: self._api.create_service(**request))
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Remove a service; nothing happens if there is none."""
@@ -244,7 +264,10 @@ class Manager:
         return removed
 
     def _remove_networks(self, project: ComposeProject) -> Sequence[str]:
-        """Remove them for good: while containers are still ending, the swarm may forget that it was asked to."""
+        """Remove the project's networks.
+
+        Repeat until they are gone: while containers are exiting, the swarm may drop the request.
+        """
         removed = set[str]()
         for _ in ticks(ELECTION, _POLL):
             if not (networks := self._list("networks", labels.swarm_filter(project))):
@@ -254,42 +277,45 @@ class Manager:
                 removed.add(str(network["Name"]))
         raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
 
-    def _list(self, kind: str, filters: Mapping[str, Any], patience: float = ELECTION) -> Any:
-        return self._do(f"list the {kind}", lambda: getattr(self._api, kind)(filters=filters), patience=patience)
+    def _list(self, kind: str, filters: Mapping[str, Any], timeout: float = ELECTION) -> Any:
+        return self._call_with_retries(f"list the {kind}", lambda: getattr(self._api, kind)(filters=filters), timeout=timeout)
 
-    def _once(self, what: str, make: Callable[[], object]) -> None:
-        """Create what was not there before; if it is there now, an attempt that seemed to fail has not."""
-        self._do(what, make, done=("already exists", "name conflicts"))
+    def _create_once(self, action: str, create: Callable[[], object]) -> None:
+        """Create something. "Already exists" counts as success, since an attempt that seemed to fail may have worked."""
+        self._call_with_retries(action, create, success_on=("already exists", "name conflicts"))
 
-    def _remove(self, what: str, remove: Callable[[str], object], identity: str) -> None:
-        self._do(what, lambda: remove(identity), busy=("in use", "has active endpoints"), done=("not found",))
+    def _remove(self, action: str, remove: Callable[[str], object], resource_id: str) -> None:
+        self._call_with_retries(
+            action, lambda: remove(resource_id), retry_on=("in use", "has active endpoints"), success_on=("not found",)
+        )
 
-    def _do(
+    def _call_with_retries(
         self,
-        what: str,
+        action: str,
         call: Callable[[], Any],
-        busy: Sequence[str] = (),
-        done: Sequence[str] = (),
-        patience: float = ELECTION,
+        retry_on: Sequence[str] = (),
+        success_on: Sequence[str] = (),
+        timeout: float = ELECTION,
     ) -> Any:
-        """Make a call, and again while the managers elect a leader or the error has words of `busy`.
+        """Make a call, and retry while the managers elect a leader or the error contains a text from `retry_on`.
 
-        An error with words of `done` counts as success. Words are matched since the swarm's status codes vary.
+        An error with a text from `success_on` counts as success. Texts are matched because the swarm's status codes vary.
         """
-        deadline = time.monotonic() + patience
+        deadline = time.monotonic() + timeout
         while True:
-            with translated(what):
+            with translated(action):
                 try:
                     return call()
                 except APIError as error:
                     explanation = str(error.explanation or error).lower()
-                    if any(words in explanation for words in done):
+                    if any(text in explanation for text in success_on):
                         return None
-                    if not any(words in explanation for words in (*_LEADERLESS, *busy)) or time.monotonic() > deadline:
+                    can_retry = any(text in explanation for text in (*_NO_LEADER_ERRORS, *retry_on))
+                    if not can_retry or time.monotonic() > deadline:
                         raise
             time.sleep(_POLL)
 
 
-def _period(spec: Mapping[str, Any]) -> int:
-    """Nanoseconds between two reports of a host."""
+def _heartbeat_period(spec: Mapping[str, Any]) -> int:
+    """Return the heartbeat period in nanoseconds."""
     return int((spec.get("Dispatcher") or {}).get("HeartbeatPeriod") or 0)

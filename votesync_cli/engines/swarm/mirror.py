@@ -1,4 +1,4 @@
-"""Copies the files of services on other hosts to where the compose file mounts them, so that every verb finds them."""
+"""Copies the files of services on other hosts to where the compose file mounts them, so that every command finds them."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from votesync_cli.project.services import ComposeProject, Service
 
 _JOURNAL = "data/journal/"
 REMOTE_OUTPUT = "shared/output.txt"
-_ROUND = 2.0  # seconds in which a round is written to its end, also if its writer fails
+_ROUND_TIMEOUT = 2.0  # seconds until a round is completely written, even if its writer fails
 
 
 class RemoteFile(NamedTuple):
-    """A file of a service: its name there (`data/journal/00000001.log`), its size, and when it changed, in nanoseconds."""
+    """A file of a service: its remote name (`data/journal/00000001.log`), size, and modification time in nanoseconds."""
 
     name: str
     size: int
@@ -31,7 +31,7 @@ class RemoteFile(NamedTuple):
 
 
 def remote_files(link: SupervisorLink) -> list[RemoteFile]:
-    """All files of a service.
+    """Return all files of a service.
 
     Raises: VotesyncError.
     """
@@ -39,27 +39,27 @@ def remote_files(link: SupervisorLink) -> list[RemoteFile]:
 
 
 def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str, VotesyncError]:
-    """Copy histories, then journals, then output files; returns why some could not be copied, by service."""
+    """Copy histories, then journals, then output files. Return the errors by service."""
     existing = supervisors.deployed(project)
     names = [service.name for service in project.services if service.name in existing]
-    errors = _fetch_kind(supervisors, project, names, is_history)
+    errors = _fetch_matching(supervisors, project, names, is_history)
     # A node may have deleted or renamed a file since it listed it, so there is a second try.
-    again = _fetch_kind(supervisors, project, names, _is_journal).keys() - errors.keys()
-    errors |= _fetch_kind(supervisors, project, again, _is_journal)
-    return errors | _fetch_kind(supervisors, project, names, lambda name: name == REMOTE_OUTPUT)
+    to_retry = _fetch_matching(supervisors, project, names, _is_journal).keys() - errors.keys()
+    errors |= _fetch_matching(supervisors, project, to_retry, _is_journal)
+    return errors | _fetch_matching(supervisors, project, names, lambda name: name == REMOTE_OUTPUT)
 
 
-def _fetch_kind(
+def _fetch_matching(
     supervisors: Supervisors, project: ComposeProject, names: Iterable[str], is_wanted: Callable[[str], bool]
 ) -> dict[str, VotesyncError]:
-    furthest: dict[Path, tuple[str, RemoteFile]] = {}  # several nodes' copies may have one place here
+    longest: dict[Path, tuple[str, RemoteFile]] = {}  # several nodes' files may map to one local path; the longest is copied
 
     def listing(name: str) -> list[RemoteFile]:
         with supervisors.link(project, name) as link:
             return [file for file in remote_files(link) if is_wanted(file.name)]
 
     def copy(target: Path) -> None:
-        name, file = furthest[target]
+        name, file = longest[target]
         with supervisors.link(project, name) as link:
             fetch(link, file, target)
 
@@ -67,15 +67,15 @@ def _fetch_kind(
     for name, files in listings.items():
         _drop_deleted(project.service(name), files)
         for file in files:
-            target = _target_of(project, project.service(name), file.name)
-            if target is not None and (target not in furthest or file.size > furthest[target][1].size):
-                furthest[target] = name, file
-    _, failed = each(furthest, copy)
-    return errors | {furthest[target][0]: error for target, error in failed.items()}
+            target = _local_path(project, project.service(name), file.name)
+            if target is not None and (target not in longest or file.size > longest[target][1].size):
+                longest[target] = name, file
+    _, failed = each(longest, copy)
+    return errors | {longest[target][0]: error for target, error in failed.items()}
 
 
-def _target_of(project: ComposeProject, service: Service, name: str) -> Path | None:
-    """Where the compose file has this file on this machine; histories are in one directory for all."""
+def _local_path(project: ComposeProject, service: Service, name: str) -> Path | None:
+    """Return the local path of a remote file, according to the compose file. All histories share one directory."""
     kind, _, rest = name.partition("/")
     shared = project.shared_dir if is_history(name) else service.shared_dir
     directory = {"data": service.data_dir, "shared": shared}.get(kind)
@@ -94,7 +94,7 @@ def _drop_deleted(service: Service, files: list[RemoteFile]) -> None:
 
 
 def is_history(name: str) -> bool:
-    """Whether this is the history of a client."""
+    """Return whether this is the history of a client."""
     return name.startswith(f"shared/{HISTORY}/") and name.endswith(".jsonl")
 
 
@@ -102,37 +102,42 @@ def _is_journal(name: str) -> bool:
     return name.startswith(_JOURNAL) and not name.endswith(".tmp")
 
 
-def _whole_rounds(link: SupervisorLink, out: BinaryIO, size: int) -> int:
-    """Complete the copy of a shared file up to the end of the round that is being written; returns its size."""
-    end, tail, deadline = b"\n" + SEPARATOR, b"", time.monotonic() + _ROUND
-    start = out.seek(max(0, size - len(end)))
-    while (
-        position := (tail := tail + link.ask("read", file=REMOTE_OUTPUT, start=start + len(tail), wait=0.1).body).find(end)
-    ) < 0:
+def _complete_last_round(link: SupervisorLink, out: BinaryIO, size: int) -> int:
+    """Extend the copy of a shared file to the end of the round that is being written. Return its new size."""
+    round_end = b"\n" + SEPARATOR
+    deadline = time.monotonic() + _ROUND_TIMEOUT
+    start = out.seek(max(0, size - len(round_end)))
+    tail = b""
+    while True:
+        tail += link.ask("read", file=REMOTE_OUTPUT, start=start + len(tail), wait=0.1).body
+        position = tail.find(round_end)
+        if position >= 0:
+            out.write(tail)
+            return start + position + len(round_end)
         if not size or time.monotonic() > deadline:
             return size
-    out.write(tail)
-    return start + position + len(end)
 
 
 def fetch(link: SupervisorLink, remote: RemoteFile, target: Path) -> None:
-    """Copy a file, with holes for zeros, unless size and time say that it is here. It is replaced when the copy is complete.
+    """Copy a file atomically, with holes for zeros. Skip it if the local file has the same size and modification time.
 
     Raises: VotesyncError.
     """
     with using(target), contextlib.suppress(FileNotFoundError):
-        here = target.stat()
-        if (here.st_size, here.st_mtime_ns) == (remote.size, remote.changed):
+        local = target.stat()
+        if (local.st_size, local.st_mtime_ns) == (remote.size, remote.changed):
             return
-    with replacing(target) as draft:
-        with draft.open("wb") as out:
-            at = 0
-            while at < remote.size:
-                reply = link.ask("read", file=remote.name, timeout=30.0, start=at)
-                at = out.seek(int(reply.header["start"]))
+    with replacing(target) as temporary:
+        with temporary.open("wb") as out:
+            offset = 0
+            while offset < remote.size:
+                reply = link.ask("read", file=remote.name, timeout=30.0, start=offset)
+                offset = out.seek(int(reply.header["start"]))
                 out.write(reply.body)
-                at += int(reply.header["length"])
+                offset += int(reply.header["length"])
                 if not reply.header["length"]:
-                    break  # it became shorter, as the end of a journal can
-            out.truncate(at if remote.name != REMOTE_OUTPUT else _whole_rounds(link, out, at))
-        os.utime(draft, ns=(remote.changed, remote.changed))
+                    break  # the file became shorter, as a journal can
+            if remote.name == REMOTE_OUTPUT:
+                offset = _complete_last_round(link, out, offset)
+            out.truncate(offset)
+        os.utime(temporary, ns=(remote.changed, remote.changed))

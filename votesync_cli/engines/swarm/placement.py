@@ -1,4 +1,4 @@
-"""Gives each service a host, by the labels that `labels` describes."""
+"""Assigns each service to a host, with the host labels that `labels` describes."""
 
 from __future__ import annotations
 
@@ -16,27 +16,33 @@ from votesync_cli.project.services import ComposeProject, Service
 
 
 def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:
-    """A host for each service that has none: evenly, first those with the fewest of its role.
+    """Choose a host for each service that has none: the one with the fewest services of its role.
 
-    Hosts whose names are in `silent` do not answer, and get nothing if there are others. Raises: EnvironmentFault.
+    The hosts named in `silent` do not answer, and are used only if there are no others.
+
+    Raises: EnvironmentFault.
     """
     ready = [host for host in sorted(hosts, key=lambda host: host.name) if host.is_ready]
     if not ready:
         raise EnvironmentFault("No host of the swarm is ready.", "See `docker node ls`.")
     usable = [host for host in ready if host.name not in silent] or ready
-    load = Counter((host.id, service.role) for service in project.services if (host := host_of(project, service.name, usable)))
+    load: Counter[tuple[str, str]] = Counter()
+    for service in project.services:
+        if host := host_of(project, service.name, usable):
+            load[host.id, service.role] += 1
     assigned = {}
-    for service in _homeless(project, hosts):
-        assigned[service.name] = emptiest = min(usable, key=lambda host: load[host.id, service.role])
-        load[emptiest.id, service.role] += 1
+    for service in _unplaced_services(project, hosts):
+        least_loaded = min(usable, key=lambda host: load[host.id, service.role])
+        assigned[service.name] = least_loaded
+        load[least_loaded.id, service.role] += 1
     return assigned
 
 
 def place(manager: Manager, supervisors: Supervisors, project: ComposeProject, reason: str = "") -> None:
-    """Label the hosts so that each service has one; those that have one stay there. `reason` ends each line of progress."""
-    for _ in ticks(ELECTION):  # a manager that has just been elected learns within seconds who is there
+    """Label the hosts so that each service has one. Placed services stay. `reason` is appended to each progress line."""
+    for _ in ticks(ELECTION):  # a manager that has just been elected needs a few seconds to learn which hosts are up
         hosts = manager.hosts()
-        if not _homeless(project, hosts):
+        if not _unplaced_services(project, hosts):
             return
         if not any(host.is_unknown for host in hosts):
             break
@@ -48,23 +54,29 @@ def place(manager: Manager, supervisors: Supervisors, project: ComposeProject, r
 
 
 def unplace(manager: Manager, project: ComposeProject, names: Collection[str] | None) -> set[str]:
-    """Forget where these services, or all, have their volumes. Returns those that had one."""
-    prefix, forgotten = place_label(project, ""), set[str]()
+    """Remove the placement labels of these services (default: all). Return the services that had one."""
+    prefix = place_label(project, "")
+    removed = set[str]()
     for host in manager.hosts():
         placed = [label.removeprefix(prefix) for label in host.labels if label.startswith(prefix)]
         if leaving := [name for name in placed if names is None or name in names]:
             manager.label(host.id, {prefix + name: None for name in leaving})
-            forgotten.update(leaving)
-    return forgotten
+            removed.update(leaving)
+    return removed
 
 
 def homes(manager: Manager, supervisors: Supervisors, project: ComposeProject) -> Mapping[str, str]:
-    """Where services are or would be placed, with the reason."""
-    hosts, names = manager.hosts(), [service.name for service in project.services]
-    reasons = {name: f"{host.name} has its volume" for name in names if (host := host_of(project, name, hosts))}
-    assigned = assign(project, hosts, supervisors.silent_hosts(project)) if len(reasons) < len(names) else {}
-    return reasons | {name: f"{host.name} has the fewest {project.service(name).role}s" for name, host in assigned.items()}
+    """Return where services are or would be placed, with the reason."""
+    hosts = manager.hosts()
+    reasons = {}
+    for service in project.services:
+        if host := host_of(project, service.name, hosts):
+            reasons[service.name] = f"{host.name} has its volume"
+    if len(reasons) < len(project.services):
+        for name, host in assign(project, hosts, supervisors.silent_hosts(project)).items():
+            reasons[name] = f"{host.name} has the fewest {project.service(name).role}s"
+    return reasons
 
 
-def _homeless(project: ComposeProject, hosts: Sequence[Host]) -> list[Service]:
+def _unplaced_services(project: ComposeProject, hosts: Sequence[Host]) -> list[Service]:
     return [service for service in project.services if host_of(project, service.name, hosts) is None]

@@ -1,6 +1,6 @@
-"""Decides when a node may start with an empty journal: only once, since one that has forgotten its votes must not vote again.
+"""Decides when a node may start with an empty journal: only once, since a node that lost its votes must not vote again.
 
-A supervisor starts its node by itself only if there is a journal. The managers keep a mark for each node that has begun one.
+A supervisor starts its node by itself only if there is a journal. The managers keep a marker for each node that has had one.
 """
 
 from __future__ import annotations
@@ -18,55 +18,56 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.services import ComposeProject
 
 JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes must not vote again"
-_FIRST_START = 180.0  # seconds for a host to start a container
+_START_TIMEOUT = 180.0  # seconds for a host to start a container
 
 
 class Seats:
-    """The first starts of nodes."""
+    """Performs and tracks the first start of each node."""
 
     def __init__(self, manager: Manager, supervisors: Supervisors) -> None:
         self._manager = manager
         self._supervisors = supervisors
         self._pool = ThreadPoolExecutor(thread_name_prefix="first-start")
-        self._first_starts: dict[str, Future[None]] = {}
+        self._futures: dict[str, Future[None]] = {}
 
     def close(self) -> None:
         """Wait until new nodes have been started."""
-        for start in self._first_starts.values():
+        for start in self._futures.values():
             start.result()
         self._pool.shutdown()
 
     def has_begun(self, project: ComposeProject, name: str) -> bool:
-        """Whether a node has had a journal, so that an empty volume is a lost one."""
-        is_starting = name in self._first_starts and not self._first_starts[name].done()
+        """Return whether a node has had a journal, in which case an empty volume means that the journal was lost."""
+        is_starting = name in self._futures and not self._futures[name].done()
         return not is_starting and name in self._manager.marks(project)
 
     def begin(self, project: ComposeProject, name: str, link: SupervisorLink) -> None:
-        """Let a node begin its journal: as a first member, or in a seat that was left as one that joins."""
+        """Start a node for the first time: as an initial member, or as a joining node if it takes a removed member's id."""
         joins = name in self._manager.marks(project, labels.LEFT)
         if not joins:
             recovery.upload_recovered(project, name, link)
-        self._manager.mark(project, name)  # first: from now on, an empty volume is a lost one
+        self._manager.mark(project, name)  # recorded first: from now on, an empty volume means a lost journal
         recovery.forget_upload(project, name)
         link.ask("start", timeout=10.0, joins=joins)
 
     def begin_soon(self, project: ComposeProject, name: str, run: str) -> None:
-        """The same in the background, as soon as the supervisor of this `run` answers.
+        """Start a node for the first time in the background, as soon as the supervisor of this `run` answers.
 
-        Until then, that of the node before may answer: its container ends while the swarm already tries to create the new one.
+        Until then, the previous node's supervisor may answer, because the swarm creates the new container while the old one
+        exits.
         """
-        self._first_starts[name] = self._pool.submit(self._await_and_begin, project, name, run)
+        self._futures[name] = self._pool.submit(self._start_when_reachable, project, name, run)
 
     def undo_begin(self, project: ComposeProject, name: str) -> None:
-        """Unmark a node that was started here and has ended before it could vote: no journal is lost with it."""
-        if name in self._first_starts:
+        """Remove the marker of a node that this program started and that exited before it could vote. No journal is lost."""
+        if name in self._futures:
             with self._supervisors.link(project, name) as link:
                 if all(file.name != "data/state" for file in remote_files(link)):
                     self._manager.unmark(project, [name])
 
-    def _await_and_begin(self, project: ComposeProject, name: str, run: str) -> None:
+    def _start_when_reachable(self, project: ComposeProject, name: str, run: str) -> None:
         with contextlib.suppress(CommandFailed):  # it was removed
-            for _ in ticks(_FIRST_START):
+            for _ in ticks(_START_TIMEOUT):
                 service = self._supervisors.deployed(project).get(name)
                 if service is None or service.state == "dead":
                     return

@@ -23,12 +23,12 @@ from votesync_cli.project.authority import authority_of
 from votesync_cli.project.project_files import write_file
 from votesync_cli.project.services import ComposeProject
 
-_PATIENCE = 60.0  # seconds for managers that are electing a leader
-_HASTE = 3.0  # the same, where it is known what they said last
+_MANAGER_TIMEOUT = 60.0  # seconds to wait for managers that are electing a leader
+_SHORT_MANAGER_TIMEOUT = 3.0  # the same, if their last answer is saved locally
 
 
 def local_directory(project: ComposeProject) -> Path:
-    """Where this machine keeps the list of the services and the copies of their logs."""
+    """Return where this machine keeps the list of the services and the copies of their logs."""
     return project.state_dir / "swarm" / project.name
 
 
@@ -39,34 +39,34 @@ class Supervisors:
         self._manager = manager
         self._cache: dict[str, Mapping[str, Deployed]] = {}  # by project
         self._contexts: dict[Path, ssl.SSLContext] = {}
-        self._silent: dict[str, tuple[float, EnvironmentFault]] = {}  # until when a service is not tried again, and why
-        self._noting = threading.Lock()
+        self._unreachable: dict[str, tuple[float, EnvironmentFault]] = {}  # until when a service is not tried again, and why
+        self._save_lock = threading.Lock()
 
     def deployed(self, project: ComposeProject) -> Mapping[str, Deployed]:
-        """The project's services in the swarm; where its managers have no majority, as they were when they last had one.
+        """Return the project's services in the swarm. If its managers have no majority, return their last answer.
 
         Raises: EnvironmentFault.
         """
-        note = local_directory(project) / "services.json"
-        before = _noted(note)
+        path = local_directory(project) / "services.json"
+        saved = _load_services(path)
         try:
-            services = self._manager.deployed(project, _HASTE if before else _PATIENCE)
+            services = self._manager.deployed(project, _SHORT_MANAGER_TIMEOUT if saved else _MANAGER_TIMEOUT)
         except EnvironmentFault:
-            if not before:
+            if not saved:
                 raise
-            services = before
-        with self._noting:
-            if services != _noted(note):
-                write_file(note, json.dumps([asdict(service) for service in services], indent=1) + "\n")
+            services = saved
+        with self._save_lock:
+            if services != _load_services(path):
+                write_file(path, json.dumps([asdict(service) for service in services], indent=1) + "\n")
         self._cache[project.name] = by_name = {service.service: service for service in services}
         return by_name
 
     def forget(self, project: ComposeProject) -> None:
-        """Ask the managers before the next connection: a service may have come, gone or moved."""
+        """Clear the cache, so that the next connection asks the managers. A service may have been added, removed or moved."""
         self._cache.pop(project.name, None)
 
     def silent_hosts(self, project: ComposeProject) -> set[str]:
-        """The hosts on which none of the project's services answers. The swarm itself takes minutes to notice that."""
+        """Return the hosts on which none of the project's services answers. The swarm itself takes minutes to notice that."""
         services = self.deployed(project)
         answers, errors = each(services, lambda name: self.ask(project, name, "look", 2.0))
         return {services[name].host for name in errors} - {services[name].host for name in answers}
@@ -78,9 +78,9 @@ class Supervisors:
 
     @contextlib.contextmanager
     def link(self, project: ComposeProject, name: str) -> Iterator[SupervisorLink]:
-        """A connection to the service's supervisor.
+        """Connect to a service's supervisor for the duration of the block.
 
-        Raises: CommandFailed where there is no such service, EnvironmentFault where it cannot be reached.
+        Raises: CommandFailed if there is no such service, EnvironmentFault if it cannot be reached.
         """
         cached = self._cache.get(project.name, {})
         service = cached[name] if name in cached else self.deployed(project).get(name)
@@ -88,29 +88,30 @@ class Supervisors:
             raise no_such_service(project, name)
         if not service.address:
             raise EnvironmentFault(f"No host has the label of {name}.", "Was its host removed? See `docker node ls`.")
-        until, silence = self._silent.get(service.title, (0.0, None))
-        if silence is not None and time.monotonic() < until:
-            raise silence  # a host that is off costs each verb one attempt, not one for every question
-        began = time.monotonic()
+        retry_at, last_error = self._unreachable.get(service.title, (0.0, None))
+        if last_error is not None and time.monotonic() < retry_at:
+            raise last_error  # a host that is down costs one attempt per command, not one per request
+        started = time.monotonic()
         with contextlib.ExitStack() as stack:
             try:
-                context = self._context(project)
-                who = service.role, service.id
-                link = stack.enter_context(connected(service.address, service.port, service.title, context, who))
+                context = self._tls_context(project)
+                expected = service.role, service.id
+                link = stack.enter_context(connected(service.address, service.port, service.title, context, expected))
             except EnvironmentFault as error:
+                # Back off for twice as long as the attempt took, so a closed port, which fails at once, is retried soon.
                 now = time.monotonic()
-                self._silent[service.title] = now + 2 * (now - began), error  # a port that is closed answers at once
+                self._unreachable[service.title] = now + 2 * (now - started), error
                 raise
             yield link
 
-    def _context(self, project: ComposeProject) -> ssl.SSLContext:
+    def _tls_context(self, project: ComposeProject) -> ssl.SSLContext:
         if project.state_dir not in self._contexts:
             keys = authority_of(project).operator()
             self._contexts[project.state_dir] = tls.client_context(keys.ca, keys)
         return self._contexts[project.state_dir]
 
 
-def _noted(note: Path) -> list[Deployed]:
+def _load_services(path: Path) -> list[Deployed]:
     with contextlib.suppress(OSError, ValueError, TypeError):
-        return [Deployed(**row) for row in json.loads(note.read_text("utf-8"))]
+        return [Deployed(**row) for row in json.loads(path.read_text("utf-8"))]
     return []
