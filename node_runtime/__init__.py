@@ -7,10 +7,10 @@ The main terms (docs/ARCHITECTURE.md has a diagram):
 - A `Ballot` proposes rounds, a `Vote` confirms that they are on a node's disk; a majority decides a round.
 - A `Turn` is the permission to write one part of a round; a `Grant` gives it to the writer, `Written` reports the write.
 
-The life of a message: `gateway` reads it from a client and renders its block; `intake` keeps it until it is written;
-the leader's `Gathering` (`rounds`) puts it into a round; `replication` collects the votes on the round, while `journal`
+The path of a message: `gateway` reads it from a client and renders its block; `intake` keeps it until it is written;
+the leader's `PendingMessages` (`rounds`) puts it into a round; `replication` collects the votes on the round, while `journal`
 makes it durable on each node; `turns` passes the permission from writer to writer, and `shared_file` writes each turn at
-its offset; then `intake` tells which clients to answer.
+its offset; then `intake` determines which clients to answer.
 
 `consensus` ties the core together, without a clock, a socket or a file. `node` is the driver that feeds the core and
 executes its output; `daemon` is the process around the driver.

@@ -1,6 +1,7 @@
-"""`python -m node_runtime node|links|client|bench|ctl|supervise`.
+"""Entry point of `python -m node_runtime COMMAND`.
 
-A node, links between others, a client, a load, the admin client, and the parent of a service on another host.
+`node` runs a node, `links` the relay between custom nodes, `client` a client, `bench` the benchmark, `ctl` the admin client,
+and `supervise` the parent process of a service on another host.
 """
 
 from __future__ import annotations
@@ -13,43 +14,47 @@ USAGE = """usage: python -m node_runtime node | links | client [send … | full-
 
 
 def main(argv: list[str]) -> int:
-    """Run one of them, without importing the others."""
-    _fill_standard_places()
-    what, rest = (argv[0] if argv else ""), argv[1:]
-    if what == "node" and not rest:
+    """Run a command. Only that command's modules are imported."""
+    _reserve_standard_descriptors()
+    command = argv[0] if argv else ""
+    arguments = argv[1:]
+    if command == "node" and not arguments:
         from node_runtime import daemon
 
         return daemon.main(os.environ)
-    if what == "links" and not rest:
+    if command == "links" and not arguments:
         from node_runtime import links
 
         return links.main(os.environ)
-    if what == "supervise":
+    if command == "supervise":
         from node_runtime import supervisor
 
-        return supervisor.main(rest, os.environ)
-    if what == "ctl":
+        return supervisor.main(arguments, os.environ)
+    if command == "ctl":
         from node_runtime.net import control
 
-        return control.main(rest)
-    if what == "client" and rest[:1] == ["send"]:
+        return control.main(arguments)
+    if command == "client" and arguments[:1] == ["send"]:
         from node_runtime.client import send
 
-        return send.main(rest[1:])
-    if what == "client":
+        return send.main(arguments[1:])
+    if command == "client":
         from node_runtime.client import load
 
-        return load.main(rest)
-    if what == "bench":
+        return load.main(arguments)
+    if command == "bench":
         from node_runtime.client import bench
 
-        return bench.main(rest)
+        return bench.main(arguments)
     print(USAGE, file=sys.stderr)
     return 2
 
 
-def _fill_standard_places() -> None:
-    """Where stdout or stderr is closed, the next file gets its number, and so what is printed: this was the shared file."""
+def _reserve_standard_descriptors() -> None:
+    """Open /dev/null as stdin, stdout or stderr if one of them is closed.
+
+    Otherwise the next file to be opened, such as the shared file, would get that descriptor and receive all that is printed.
+    """
     while (handle := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(handle)

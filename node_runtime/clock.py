@@ -1,7 +1,7 @@
-"""The clocks of a node. Nothing else reads a clock (rule 48), and the fault `skew` is applied here.
+"""A node's clocks. No other module reads a clock (invariant 48), so the `skew` fault is applied here.
 
-Ticks are integer microseconds of the monotonic clock. A skewed clock still never runs backwards: after a skew to the
-past it stands for as long, two seconds at most, and then goes on from where it stood.
+Ticks are integer microseconds of the monotonic clock. They never decrease: after a skew into the past, they pause for the
+length of the skew, but for at most two seconds, and then continue from the same value.
 """
 
 from __future__ import annotations
@@ -9,42 +9,42 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-MOST_STANDING = 2_000_000  # ticks; without an end, mending a clock that was an hour ahead would stop the node for an hour
+MOST_STANDING = 2_000_000  # ticks; without a limit, healing a skew of one hour would stop the node for an hour
 
 
 def steady_ticks() -> int:
-    """The machine's own monotonic time in ticks, which no fault touches: for deadlines of sockets and of faults."""
+    """Return the monotonic time in ticks, unaffected by faults. Used for the deadlines of sockets and of faults."""
     return time.monotonic_ns() // 1000
 
 
 def busy_ticks() -> int:
-    """The processor's time that this thread has used, in ticks: what others do on the machine does not count."""
+    """Return the CPU time that this thread has used, in ticks."""
     return time.thread_time_ns() // 1000
 
 
 class Clock:
-    """The node's time; `skew` makes it wrong, except for `steady`."""
+    """The node's clock. `ticks` and `wall` are affected by the skew; `steady` is not."""
 
     def __init__(self, steady: Callable[[], int] = steady_ticks) -> None:
         self.steady = steady
         self._skew = 0
-        self._shift = 0  # of the ticks; like the skew, but for the time that they did not stand
-        self._last = 0
+        self._tick_offset = 0  # added to the ticks: the skew, plus any pause that was skipped because of the limit
+        self._last_ticks = 0
 
     def ticks(self) -> int:
-        """Monotonic ticks, skewed; never less than the call before returned."""
-        now = self.steady() + self._shift
-        if now > self._last:
-            self._last = now
-        elif now < self._last - MOST_STANDING:
-            self._shift += self._last - MOST_STANDING - now
-        return self._last
+        """Return the skewed monotonic time in ticks. The result never decreases."""
+        now = self.steady() + self._tick_offset
+        if now > self._last_ticks:
+            self._last_ticks = now
+        elif now < self._last_ticks - MOST_STANDING:
+            self._tick_offset += self._last_ticks - MOST_STANDING - now
+        return self._last_ticks
 
     def wall(self) -> float:
-        """Unix seconds, skewed."""
+        """Return the skewed Unix time in seconds."""
         return time.time() + self._skew / 1_000_000
 
     def skew(self, microseconds: int) -> None:
-        """Shift both clocks by this much from the correct time; 0 restores them."""
-        self._shift += microseconds - self._skew
+        """Set the offset of both clocks from the correct time. 0 removes the skew."""
+        self._tick_offset += microseconds - self._skew
         self._skew = microseconds

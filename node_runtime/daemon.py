@@ -1,7 +1,7 @@
-"""The process of a node: reads the environment, opens the files, runs the driver, and returns an exit code.
+"""The node process: reads the environment, opens the files, runs the driver and returns an exit code.
 
-Exit codes: 0 ended when asked; 2 a wrong variable; 4 the environment (a port taken, a disk that fails); 1 anything
-else that is no longer safe or makes no sense. One line on stderr says why.
+Exit codes: 0 stopped by a signal; 2 invalid environment variable; 4 a problem with the host, such as a port in use or a failing
+disk; 1 any other error that makes it unsafe or pointless to continue. One line on stderr gives the reason.
 """
 
 from __future__ import annotations
@@ -25,6 +25,12 @@ from node_runtime.node import Node
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.startup import open_node
 
+STDOUT = 1
+STDERR = 2
+DESCRIPTORS = 8192  # enough for all clients that a node accepts; the default limit is often 1,024
+# Queued messages are not garbage. Running the collector 70 times less often makes a message a sixth cheaper.
+GC_THRESHOLDS = 50_000, 20, 50
+
 
 class PortTaken(NodeError):
     """A port of this node is not available."""
@@ -39,33 +45,29 @@ def main(env: Mapping[str, str]) -> int:
         bound_logs_in_background(env)
         return run(config)
     except NodeError as error:
-        _say(f"votesync node: {error}\n")
+        _write_stderr(f"votesync node: {error}\n")
         return error.exit_code
-    except Exception as error:  # noqa: BLE001 - a bug ends the process with one line and a code (rules 54 and 56)
-        _say(f"{traceback.format_exc()}votesync node: internal error: {type(error).__name__}: {error}\n")
+    except Exception as error:  # noqa: BLE001 - a bug ends the process with one line and a code (invariants 54 and 56)
+        _write_stderr(f"{traceback.format_exc()}votesync node: internal error: {type(error).__name__}: {error}\n")
         return 1
 
 
-def _say(text: str) -> None:
-    """Write to stderr without waiting forever for a reader, because the process has to end."""
-    errors = LogWriter(STDERR)
-    errors.write(text.encode(errors="replace"))
-    errors.close()
-
-
-STDOUT, STDERR = 1, 2
-DESCRIPTORS = 8192  # enough for all clients that a node accepts; many systems allow 1,024 unless a program asks for more
-GC_THRESHOLDS = 50_000, 20, 50  # a queue of messages is no garbage: looked through 70 times less, a message costs a sixth less
+def _write_stderr(text: str) -> None:
+    """Write to stderr with a timeout, so that a blocked pipe cannot keep the process from exiting."""
+    writer = LogWriter(STDERR)
+    writer.write(text.encode(errors="replace"))
+    writer.close()
 
 
 def run(config: NodeConfig) -> int:
-    """Open the journal and the shared file, then run the loop (uvloop's where it is installed)."""
+    """Open the journal and the shared file, then run the event loop until the node stops."""
     platform.allow_descriptors(DESCRIPTORS)
-    clock, disks = Clock(), Disks()
+    clock = Clock()
+    disks = Disks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
     vote_log = LogWriter(STDOUT)
     if config.node not in config.peers and core.state.seat.is_new and is_outside(core.state):
-        _say(
+        _write_stderr(
             f"votesync node: PEERS does not list node {config.node}, so it waits until the cluster adds it. If it is one of the"
             " first nodes, stop it and list it in PEERS.\n"
         )
@@ -80,14 +82,14 @@ def run(config: NodeConfig) -> int:
 
 
 async def _serve(config: NodeConfig, node: Node) -> int:
-    ended = end_of_service()
+    shutdown = end_of_service()
     reason = "stopped by a signal"
     loop = asyncio.get_running_loop()
     loop.set_default_executor(ThreadPoolExecutor(1))
-    await loop.run_in_executor(None, int)  # makes the thread that syncs the file, while there is one to be had
+    await loop.run_in_executor(None, int)  # start the fsync thread now: the system may be out of threads later
     try:
         await _open_ports(config, node)
-        await ended
+        await shutdown
     except BaseException as error:
         reason = f"{type(error).__name__}: {error}"
         raise
@@ -100,10 +102,10 @@ async def _open_ports(config: NodeConfig, node: Node) -> None:
     try:
         await node.start()
     except OSError as error:
-        raise PortTaken(_port_sentence(config, error)) from error
+        raise PortTaken(_describe_port_error(config, error)) from error
 
 
-def _port_sentence(config: NodeConfig, error: OSError) -> str:
+def _describe_port_error(config: NodeConfig, error: OSError) -> str:
     ports: dict[str, Address] = {"PORT": config.client_address, "CLUSTER_PORT": config.peer_address}
     if error.errno == errno.EADDRINUSE:
         taken = [f"{name}={address.port}" for name, address in ports.items() if str(address.port) in str(error)]
@@ -112,7 +114,7 @@ def _port_sentence(config: NodeConfig, error: OSError) -> str:
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
-    """uvloop's event loop where it is installed."""
+    """Return the function that creates the event loop: uvloop's if it is installed, else asyncio's."""
     try:
         import uvloop
     except ImportError:

@@ -1,6 +1,6 @@
-"""Carries out the core's `Output`: on the journal and the shared file, to the peers and the clients, in order.
+"""Executes the core's `Output`: writes the journal and the shared file, sends to peers and answers clients, in order.
 
-`Duties` knows no socket, no loop and no clock; the daemon's driver (`node`) and the simulator use the same one.
+`Executor` uses no socket, event loop or clock directly, so the daemon's driver (`node`) and the simulator share it.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessag
 from node_runtime.protocol.round_codec import rendered
 from node_runtime.state_log import StateLog, watched_fields
 
-COMPARE_BYTES = 4 * 1024 * 1024
-SCRUB_BYTES = 256 * 1024
-REASONS = {  # why a message was refused, for people
+COMPARE_BYTES = 4 * 1024 * 1024  # compared with the log in one step of a repair
+SCRUB_BYTES = 256 * 1024  # the same for a scrub, the routine check in the background
+REASONS = {  # by error code
     "gap": "seq {seq} leaves a gap; expected {expected}",
     "conflict": "seq {seq} of session {session} is already used by another message; send this one in a new session",
     "damaged": "this node cannot compare seq {seq} with the first copy, which is damaged on its disk; use another node",
@@ -49,192 +49,209 @@ REASONS = {  # why a message was refused, for people
 
 
 class Outside(Protocol):
-    """What `Duties` needs beside the two files."""
+    """What the `Executor` needs from its driver: the network, the inbox, the vote log and a clock."""
 
     def connect(self, members: Iterable[Member]) -> None:
         """Connect to members that are new, and to those that have moved."""
 
     def broadcast(self, peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
-        """Queue one message for several peers; `bulk`: nothing urgent may have to wait for it (rule 63)."""
+        """Queue a message for several peers. A `bulk` message must not delay urgent ones (invariant 63)."""
 
     def flush(self) -> None:
-        """Send what is queued now."""
+        """Send all queued messages now."""
 
     def later(self, item: Input) -> None:
-        """Feed this to the core after everything else that has arrived."""
+        """Append an input to the inbox, and schedule a step of the core."""
 
     def with_next(self, item: Input) -> None:
-        """Feed this to the core first thing in its next step, whenever that comes."""
+        """Feed an input to the core at the start of its next step, without scheduling one."""
 
     def sync(self, index: int) -> None:
-        """Call `Duties.sync_file(index)` some time, in a thread if it can, and feed what it returns."""
+        """Call `Executor.sync_file(index)` soon, in a thread if possible, and feed its result to the core."""
 
     def trace(self, event: dict[str, Any]) -> None:
-        """One event for the vote log."""
+        """Write an event to the vote log."""
 
     def ticks(self) -> int:
-        """Microseconds, for measuring how long an fsync takes."""
+        """Return the time in microseconds, for measuring fsyncs."""
 
 
 class Duties:
-    """Carries out a node's output after each step."""
+    """Executes the output of each step of the core."""
 
-    def __init__(self, core: Core, journal: Journal, file: SharedFile, outside: Outside) -> None:
+    def __init__(self, core: Core, journal: Journal, file: SharedFile, driver: Outside) -> None:
         self._core = core
         self._journal = journal
         self._file = file
-        self._outside = outside
-        place = Workplace(core.state, journal, file, outside.later, partial(outside.broadcast, bulk=True), outside.trace)
-        self._place = place
-        self.chores = Chores(place)
-        self._state_log = StateLog(outside.trace)
+        self._driver = driver
+        broadcast_bulk = partial(driver.broadcast, bulk=True)
+        self._task_context = Workplace(core.state, journal, file, driver.later, broadcast_bulk, driver.trace)
+        self.chores = Chores(self._task_context)
+        self._state_log = StateLog(driver.trace)
 
-    def obey(self, out: Output) -> list[Input]:
-        """Carry out an output in the order of its fields; returns the results, to be fed back at once.
+    def obey(self, output: Output) -> list[Input]:
+        """Execute an output in the order of its fields. Return the results that the core must be fed immediately.
 
-        Raises: JournalFull before `rounds`, and the rest may be obeyed again; other NodeErrors: the process must end.
+        Raises: JournalFull before `rounds` are stored; the remaining fields may be executed again later. After any other
+        NodeError, the process must exit.
         """
-        if out.contacts:
-            self._outside.connect(out.contacts)
-        state_us = self._save(out.state[-1]) if out.state else 0
-        if out.early:
-            self._send(out.early)
-        if out.bulk:
-            self._send(out.bulk, bulk=True)
-        if out.install:
-            self.chores.install(out.install[0])
-            out.install.clear()  # in case there is no room for the rounds
-        back = self._store(out, state_us) if out.state or out.rounds else []
-        if out.replies:
-            self._send(out.replies)
-        back += [*map(self._copy, out.copies), *map(self._write, out.writes)]
-        for compare in out.compare:
+        if output.contacts:
+            self._driver.connect(output.contacts)
+        state_us = self._save_state(output.state[-1]) if output.state else 0
+        if output.early:
+            self._send(output.early)
+        if output.bulk:
+            self._send(output.bulk, bulk=True)
+        if output.install:
+            self.chores.install(output.install[0])
+            output.install.clear()  # so that a retry after JournalFull does not install it again
+        results = self._store(output, state_us) if output.state or output.rounds else []
+        if output.replies:
+            self._send(output.replies)
+        for copy in output.copies:
+            results.append(self._write_copy(copy))
+        for write in output.writes:
+            results.append(self._write_turn(write))
+        for compare in output.compare:
             self._compare(compare)
-        if out.answers:
-            self.answer_all(out.answers)
-        if out.sync:
-            self._outside.sync(out.sync[-1])
-        if out.check:
-            self._check_size(out.check[-1])
-        if out.compact:
-            self._journal.compact(out.compact[0])
-        for event in out.trace:
-            self._outside.trace(event)
-        state, logged = self._core.state, self._state_log
-        if watched_fields(state) != logged.seen or out.contacts or state.log.decided >= logged.awaited:
-            logged.update(state)
-        if out.chores:
-            self.chores.work(out.chores)
-        if out.foreign:
-            raise _foreign(self._file.path, out.foreign[0])
-        return back
+        if output.answers:
+            self.answer_all(output.answers)
+        if output.sync:
+            self._driver.sync(output.sync[-1])
+        if output.check:
+            self._check_size(output.check[-1])
+        if output.compact:
+            self._journal.compact(output.compact[0])
+        for event in output.trace:
+            self._driver.trace(event)
+        state = self._core.state
+        state_log = self._state_log
+        if watched_fields(state) != state_log.seen or output.contacts or state.log.decided >= state_log.awaited:
+            state_log.update(state)
+        if output.chores:
+            self.chores.work(output.chores)
+        if output.foreign:
+            raise _foreign_data_error(self._file.path, output.foreign[0])
+        return results
 
     def sync_file(self, index: int) -> Input:
-        """fsync the shared file, which holds the rounds up to `index`; may run in a thread of its own."""
+        """Fsync the shared file, which holds the rounds up to `index`. Safe to call from another thread."""
         try:
             self._file.sync()
         except FileDiskError as error:
             return FileFailed(error.fact)
         return FileSynced(index)
 
-    def _write(self, write: WriteTurn) -> TurnDone:
+    def _write_turn(self, write: WriteTurn) -> TurnDone:
         try:
             return TurnDone(write, short=self._file.write(write.start, write.data) is not None)
         except FileDiskError as error:
             return TurnDone(write, error=error.fact)
 
-    def _copy(self, copy: Copy) -> Copied:
+    def _write_copy(self, copy: Copy) -> Copied:
         try:
             return Copied(copy, short=self._file.write(copy.start, copy.data) is not None)
         except FileDiskError as error:
             return Copied(copy, error=error.fact)
 
-    def _check_size(self, least: int) -> None:
-        """Report a file that is too short. What stands in a copy behind the end of the log is a stranger's (rule 73)."""
+    def _check_size(self, min_size: int) -> None:
+        """Report a file that is too short or was replaced.
+
+        Also truncate this node's copy if it extends beyond the log: another program wrote those bytes (invariant 73).
+        """
         state = self._core.state
         try:
             size = self._file.size()
-            if size < least or self._file.is_another():
-                self._outside.later(FileShort())
-            elif state.has_copy and size > state.log.last.end and _knows_all(state):
+            if size < min_size or self._file.is_another():
+                self._driver.later(FileShort())
+            elif state.has_copy and size > state.log.last.end and _log_covers_copy(state):
                 self._file.cut(state.log.last.end)
-                self._place.report_repair(Damage(FILE, state.log.last.end, size))
+                self._task_context.report_repair(Damage(FILE, state.log.last.end, size))
         except FileDiskError as error:
-            self._outside.later(FileFailed(error.fact))
+            self._driver.later(FileFailed(error.fact))
 
-    def _save(self, state: HardState) -> int:
-        before = self._outside.ticks()
+    def _save_state(self, state: HardState) -> int:
+        """Save the term and the vote. Return how many microseconds that took."""
+        started = self._driver.ticks()
         self._journal.save_state(state)
-        return self._outside.ticks() - before
+        return self._driver.ticks() - started
 
-    def _store(self, out: Output, state_us: int) -> list[Input]:
-        """Bring the journal up to date with the log; returns what the core has to hear of it at once."""
+    def _store(self, output: Output, state_us: int) -> list[Input]:
+        """Append the new rounds to the journal. Return the inputs that the core needs immediately."""
         persist_us = 0
-        if out.rounds:
-            self._outside.flush()  # the others fsync at the same time as this node
-            persist_us = self._persist(out.rounds)
-        for event in out.trace:
+        if output.rounds:
+            self._driver.flush()  # send the ballots first, so that the followers fsync in parallel
+            persist_us = self._persist(output.rounds)
+        for event in output.trace:
             if event["event"] == "vote" and event["ok"]:
                 event["persist_us"] = persist_us
-        state, last = self._core.state, self._core.state.log.last
+        state = self._core.state
+        last = state.log.last
         persisted = Persisted(last.index, last.term, state_us + persist_us)
-        if out.rounds and (isinstance(state.role, Leader) or state.recovering):
+        if output.rounds and (isinstance(state.role, Leader) or state.recovering):
             return [persisted]
-        self._outside.with_next(persisted)  # a follower's vote leaves with this very output: nothing else waits for its disk
+        # A follower's vote is sent with this same output. Nothing else depends on the fsync, so no extra step is needed.
+        self._driver.with_next(persisted)
         return []
 
     def _persist(self, rounds: list[Round]) -> int:
-        before = self._outside.ticks()
+        """Append rounds to the journal. Return how many microseconds that took."""
+        started = self._driver.ticks()
         state = self._core.state
-        self._journal.append(rounds[0].index - 1, rounds, min(state.log.decided, rounds[-1].index), state.upto.synced)
-        return self._outside.ticks() - before
+        decided = min(state.log.decided, rounds[-1].index)
+        self._journal.append(rounds[0].index - 1, rounds, decided, state.upto.synced)
+        return self._driver.ticks() - started
 
     def _send(self, messages: Iterable[tuple[NodeId, PeerMessage]], *, bulk: bool = False) -> None:
-        """Queue messages; neighbours that are the same object are encoded once."""
-        group: list[NodeId] = []
+        """Queue messages for peers. Consecutive entries with the same message object are encoded only once."""
+        recipients: list[NodeId] = []
         previous: PeerMessage | None = None
         for peer, message in messages:
             if message is not previous and previous is not None:
-                self._outside.broadcast(group, previous, bulk=bulk)
-                group = []
+                self._driver.broadcast(recipients, previous, bulk=bulk)
+                recipients = []
             previous = message
-            group.append(peer)
+            recipients.append(peer)
         if previous is not None:
-            self._outside.broadcast(group, previous, bulk=bulk)
+            self._driver.broadcast(recipients, previous, bulk=bulk)
 
     def answer_all(self, answers: Iterable[Answer]) -> None:
-        """Send answers to clients. A message that has run out of time gets the reason that `health` finds."""
-        timeout = None
+        """Send answers to clients. For a message that timed out, include the cause that `explain_timeout` finds."""
+        problem = None
         for answer in answers:
             if isinstance(answer, Accepted):
                 answer.client.committed(answer.session, answer.rows, again=answer.again)
-            elif not isinstance(answer, Refused):
+            elif not isinstance(answer, Refused):  # the answer to a query, whose `client` is a callback
                 answer.client(answer.last)
             elif answer.code == NO_QUORUM:
-                timeout = timeout or explain_timeout(self._core.state)
-                answer.client.failed(answer.session, answer.seq, timeout.code, f"{timeout.why}; send it again", True, None)
+                problem = problem or explain_timeout(self._core.state)
+                answer.client.failed(answer.session, answer.seq, problem.code, f"{problem.why}; send it again", True, None)
             else:
                 text = REASONS[answer.code].format(**answer._asdict())
                 retry = answer.code != "conflict"
                 answer.client.failed(answer.session, answer.seq, answer.code, text, retry, answer.expected)
 
-    def _compare(self, order: Compare) -> None:
-        """Compare a part of the file with the log and repair it; the next part comes after what else has arrived."""
+    def _compare(self, request: Compare) -> None:
+        """Compare one part of the file with the log and repair it. The result is queued, so other inputs go first."""
         try:
-            if order.reopen:
+            if request.reopen:
                 self._file.reopen()
-            result = self._compare_part(order)
+            result = self._compare_part(request)
             if result is not None:
-                self._outside.later(result)
+                self._driver.later(result)
         except FileDiskError as error:
-            self._outside.later(FileFailed(error.fact))
+            self._driver.later(FileFailed(error.fact))
 
-    def _compare_part(self, order: Compare) -> Compared | FileFailed | None:
-        """Compare one part. A scrub has no result while the journal is damaged there; it is repeated after the repair."""
+    def _compare_part(self, request: Compare) -> Compared | FileFailed | None:
+        """Compare and repair one part of the file.
+
+        Return None if a scrub finds the journal damaged there. The scrub is repeated after the journal is repaired.
+        """
         log = self._core.state.log
         size = self._file.size()
-        after, most = min(order.after, order.upto), SCRUB_BYTES if order.scrub else COMPARE_BYTES
-        if self._file.is_another() and not order.scrub:
+        after = min(request.after, request.upto)
+        max_bytes = SCRUB_BYTES if request.scrub else COMPARE_BYTES
+        if self._file.is_another() and not request.scrub:
             self._file.accept()
             self.chores.fetcher.suspect(0, size)
             after = 0
@@ -244,25 +261,32 @@ class Duties:
                 f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
             )
         after = max(after, log.base.index)
-        before = log.round_if_sound(after)
-        if before is not None and before.end > size:
+        previous = log.round_if_sound(after)
+        if previous is not None and previous.end > size:
             after = log.find_offset(size)
-        rounds = [round_ for round_ in log.batch_if_sound(after + 1, most) if round_.index <= order.upto]
-        if before is None or (not rounds and after < order.upto):
-            return None if order.scrub else FileFailed(f"the journal is damaged near round {after + 1}, which the file needs")
-        index = rounds[-1].index if rounds else order.upto
-        repair = self._file.repair(log.round(after).end, [rendered(round_) for round_ in rounds], rewrite=not order.scrub)
-        if repair.short is not None:  # cut while it was compared: find its new end
-            return self._compare_part(Compare(log.find_offset(repair.short), order.upto, reopen=False))
+        rounds = [round_ for round_ in log.batch_if_sound(after + 1, max_bytes) if round_.index <= request.upto]
+        if previous is None or (not rounds and after < request.upto):
+            if request.scrub:
+                return None
+            return FileFailed(f"the journal is damaged near round {after + 1}, which the file needs")
+        index = rounds[-1].index if rounds else request.upto
+        start = log.round(after).end
+        expected = [rendered(round_) for round_ in rounds]
+        repair = self._file.repair(start, expected, rewrite=not request.scrub)
+        if repair.short is not None:  # the file was truncated meanwhile: start again at its new end
+            return self._compare_part(Compare(log.find_offset(repair.short), request.upto, reopen=False))
         return Compared(after, index, repair.changed, self._file.size())
 
 
-def _knows_all(state: CoreState) -> bool:
-    """Whether the log has every round that may stand in this copy: a new node finds that of its predecessor."""
+def _log_covers_copy(state: CoreState) -> bool:
+    """Return whether the log has every round that this copy can contain.
+
+    That is not so at first on a replacement node, which inherits the copy of its predecessor.
+    """
     return not state.recovering and (state.leads or state.seen_written) and state.upto.written <= state.log.decided
 
 
-def _foreign(path: str, start: int) -> SharedFileError:
+def _foreign_data_error(path: str, start: int) -> SharedFileError:
     return SharedFileError(
         f"{path} contains data after byte {start} that the nodes' journals do not have: the journals are an older copy (a"
         " backup, `git stash pop`), or another program wrote to the file. Restore the newer journals, or run `votesync up"

@@ -1,21 +1,26 @@
-"""How a process that serves ends: by a signal, or with an error in any of its tasks (rule 54)."""
+"""Shutdown of a server process, on a signal or on an uncaught error in any of its tasks (invariant 54)."""
 
 from __future__ import annotations
 
 import asyncio
 import signal
+from typing import Any
 
 
 def end_of_service() -> asyncio.Future[None]:
-    """Done at SIGTERM or SIGINT; it raises what a task of this loop raised and nobody caught."""
+    """Return a future that completes on SIGTERM or SIGINT, or fails with the first uncaught exception in the event loop."""
     loop = asyncio.get_running_loop()
-    ended: asyncio.Future[None] = loop.create_future()
+    shutdown: asyncio.Future[None] = loop.create_future()
 
-    def end(error: BaseException | None = None) -> None:
-        if not ended.done():
-            ended.set_exception(error) if error is not None else ended.set_result(None)
+    def on_signal() -> None:
+        if not shutdown.done():
+            shutdown.set_result(None)
 
-    loop.set_exception_handler(lambda _, context: end(context.get("exception") or RuntimeError(context["message"])))
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, end)
-    return ended
+    def on_error(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        if not shutdown.done():
+            shutdown.set_exception(context.get("exception") or RuntimeError(context["message"]))
+
+    loop.set_exception_handler(on_error)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, on_signal)
+    return shutdown

@@ -1,15 +1,18 @@
-"""Errors of a node, named by who is at fault; a bug is an assertion and never one of these (rule 56)."""
+"""A node's errors, grouped by cause. Bugs raise AssertionError instead (invariant 56)."""
 
 from __future__ import annotations
 
 
 class NodeError(Exception):
-    """Base of every handled error of the node; `exit_code` is what the process ends with."""
+    """Base class of the errors that a node handles. `exit_code` is the exit status of the process."""
 
     exit_code = 1
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Unpickle without `__init__`, whose arguments differ: a pool of processes hangs on an error that it cannot rebuild."""
+        """Unpickle without calling `__init__`, whose parameters differ between subclasses.
+
+        A process pool hangs if it cannot unpickle an exception.
+        """
         return BaseException.__new__, (type(self), *self.args), vars(self)
 
 
@@ -26,11 +29,11 @@ class ConfigError(NodeError):
 
 
 class PeerProtocolError(NodeError):
-    """A connection on the peer port sent something that no node sends."""
+    """A connection on the peer port sent data that violates the peer protocol."""
 
 
 class PeerVersionError(PeerProtocolError):
-    """Another node speaks no version of the peer protocol that this one speaks too."""
+    """This node and a peer have no version of the peer protocol in common."""
 
 
 class ClientProtocolError(NodeError):
@@ -45,18 +48,18 @@ class ClientProtocolError(NodeError):
 
 
 class JournalError(NodeError):
-    """The node's journal or state file cannot be used as it is; starting empty instead is forbidden (rule 28)."""
+    """The journal or the state file is unusable. Starting empty instead could undo a vote (invariant 28)."""
 
 
 class NewerFormatError(JournalError):
-    """A later version of votesync wrote a file in a form that this one cannot read."""
+    """A file has a newer format than this version of votesync can read."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"{path} was written by a newer votesync. Use that version again, or a later one.")
 
 
 class JournalGone(JournalError):
-    """Somebody removed the journal or put another in its place while the node was using it."""
+    """The journal was removed or replaced while the node was using it."""
 
     def __init__(self, path: str) -> None:
         super().__init__(
@@ -70,7 +73,10 @@ class SharedFileError(NodeError):
 
 
 class DiskError(NodeError):
-    """The node's own disk refused a call: the process ends at once and never tries again (rules 24, 25)."""
+    """An operation on the node's own disk failed. The process exits without retrying (invariants 24, 25).
+
+    A retry is unsafe: after a failed fsync, the next one can succeed although the data is lost.
+    """
 
     exit_code = 4
 
@@ -80,8 +86,8 @@ class DiskError(NodeError):
 
 
 class JournalFull(DiskError):
-    """There is no room for more of the journal. Nothing was promised yet, so the same call may be tried again (rule 25)."""
+    """The journal's disk is full. Nothing was acknowledged yet, so the call may be retried (invariant 25)."""
 
 
 class FileDiskError(DiskError):
-    """The disk of the shared file refused a call. Only a node that is starting ends because of it (rule 60)."""
+    """An operation on the shared file failed. This is fatal only while the node is starting (invariant 60)."""

@@ -1,4 +1,4 @@
-"""Writes the vote log to a file descriptor without ever blocking the node (rule 70)."""
+"""Writes the vote log to a file descriptor without ever blocking the node (invariant 70)."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ PATIENCE_SECONDS = 2.0
 
 
 class LogWriter:
-    """Writes at once what a file or a pipe takes without waiting; the rest goes through a bounded buffer and a thread.
+    """Writes directly if that does not block, and otherwise through a bounded buffer and a background thread.
 
-    A thread, because nothing else is safe for every kind of output: a pipe that is full blocks whoever writes, and setting it
-    to non-blocking would change it for all processes that share it. An error (a full disk, a reader that has gone) is no
-    reason to stop: the thread tries again, and what does not fit into the buffer meanwhile is refused.
+    Only a thread is safe for every kind of output: a full pipe blocks its writer, and making the pipe non-blocking would affect
+    all processes that share it. After an error, such as a full disk or a closed pipe, the thread keeps retrying, and data that
+    does not fit into the buffer is rejected.
 
-    Not everything goes through the thread, because waking it costs a node more than the write.
+    The direct write exists because waking the thread costs more than the write itself.
     """
 
     def __init__(self, descriptor: int, most: int = MAX_BUFFERED, retry_seconds: float = RETRY_SECONDS) -> None:
@@ -30,20 +30,20 @@ class LogWriter:
         self._most = most
         self._retry_seconds = retry_seconds
         self._chunks: SimpleQueue[bytes] = SimpleQueue()
-        self._ready = _open_ready(descriptor)
+        self._ready = _open_nonblocking(descriptor)
         self._taken = 0  # bytes accepted for the thread so far; only the caller's thread changes it
         self._written = 0  # bytes written so far; only the writing thread changes it
         threading.Thread(target=self._run, name="log writer", daemon=True).start()
 
     @property
     def buffered(self) -> int:
-        """Bytes that are accepted and not written yet."""
+        """The number of bytes that were accepted but are not written yet."""
         return self._taken - self._written
 
     def write(self, data: bytes) -> bool:
-        """Accept whole lines; False, and nothing of them is written, if the buffer has no room."""
+        """Write or buffer complete lines. If the buffer is full, write nothing and return False."""
         if self._ready >= 0 and not self.buffered:
-            with suppress(OSError):  # it is full: the thread waits for it
+            with suppress(OSError):  # the output is full or broken: leave the data to the thread
                 data = data[os.write(self._ready, data) :]
             if not data:
                 return True
@@ -54,36 +54,38 @@ class LogWriter:
         return True
 
     def close(self, patience: float = PATIENCE_SECONDS) -> None:
-        """Wait until everything is written, but no longer than `patience` seconds without any progress."""
-        written, deadline = self._written, time.monotonic() + patience
+        """Wait until everything is written. Give up after `timeout` seconds without progress."""
+        written = self._written
+        deadline = time.monotonic() + patience
         while self.buffered and time.monotonic() < deadline:
             time.sleep(0.001)
             if self._written != written:
-                written, deadline = self._written, time.monotonic() + patience
+                written = self._written
+                deadline = time.monotonic() + patience
         if self._ready not in (-1, self._descriptor):
             os.close(self._ready)
         self._ready = -1
 
     def _run(self) -> None:
         while True:
-            rest = memoryview(self._chunks.get())
-            while rest:
+            remaining = memoryview(self._chunks.get())
+            while remaining:
                 try:
-                    count = os.write(self._descriptor, rest)
-                except BlockingIOError:  # another process that has it too has made it non-blocking
+                    count = os.write(self._descriptor, remaining)
+                except BlockingIOError:  # another process that shares the descriptor has made it non-blocking
                     select.select([], [self._descriptor], [], self._retry_seconds)
                     continue
                 except OSError:
                     time.sleep(self._retry_seconds)
                     continue
                 self._written += count
-                rest = rest[count:]
+                remaining = remaining[count:]
 
 
-def _open_ready(descriptor: int) -> int:
-    """A descriptor of the same output that never waits for a reader, or -1.
+def _open_nonblocking(descriptor: int) -> int:
+    """Return a descriptor for the same output that never waits for a reader, or -1 if there is none.
 
-    A pipe is opened once more for that: the new descriptor can be non-blocking, and the old one stays as it is.
+    A pipe is opened a second time, so that the new descriptor can be non-blocking without affecting the original.
     """
     with suppress(OSError):
         mode = os.fstat(descriptor).st_mode

@@ -1,8 +1,8 @@
-"""The driver: connects the core with the disk, the sockets and the clock.
+"""The driver, which connects the core to the disk, the sockets and the clock.
 
-Inputs are collected in an inbox. `_pump` feeds the inbox to the core in one step and then carries out the output in
-order: make durable, send, write, answer. Results from the disk go back to the core until nothing is left to do. Disk and
-network share one loop, so a node that cannot work sends no heartbeats (rule 33).
+Inputs are collected in an inbox. `_process_inbox` feeds them to the core in one step and then executes the output in order:
+fsync, send, write, answer. Results from the disk go back to the core until nothing is left to do. Disk and network share one
+event loop, so a node that is stuck on its disk also stops sending heartbeats (invariant 33).
 """
 
 from __future__ import annotations
@@ -54,18 +54,18 @@ from node_runtime.status import has_current_leader, health_of, members_of, statu
 
 Wish = AddMember | RemoveMember | HandOver
 
-PAUSED_TICKS = 100_000
-REFUSED_EVERY = 1_000_000
-LOOK_S = 1.0  # between two looks whether the journal is still there
-ROOM_S = 0.25  # between two attempts to go on with a journal that had no room
+PAUSED_TICKS = 100_000  # a longer delay means that the process was paused or waited for its disk
+REFUSED_EVERY = 1_000_000  # minimum ticks between two `refused` events for the same port
+LOOK_S = 1.0  # how often to check that the journal still exists
+ROOM_S = 0.25  # how often to retry while the journal's disk is full
 
 _block_of = attrgetter("block")
 
 
 class Node:
-    """One running node; `start` opens its ports, `close` closes them. Gateway, transport and admin socket call it."""
+    """A running node. The gateway, the transport and the admin socket call its methods."""
 
-    _log_line = 0  # the number of the last event of this process, so that readers of the vote log notice a missing one
+    _log_line = 0  # numbers the events of this process, so that readers of the vote log can detect a gap
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Node:
         log: Callable[[bytes], bool],
         disks: Disks | None = None,
     ) -> None:
-        """`log` takes lines of the vote log and says whether it had room for them. Faults may disturb `disks`."""
+        """`log` writes lines to the vote log and returns False if it is full. Disk faults are injected into `disks`."""
         self._config = config
         self._core = core
         self._journal = journal
@@ -85,33 +85,39 @@ class Node:
         self._clock = clock
         self._log = log
         self._faults = LinkFaults(config.node, config.peers, config.seed)
-        self._panel = FaultPanel(self._faults, config.peers, allowed=config.faults_allowed, disturb=self._disturb)
+        self._panel = FaultPanel(self._faults, config.peers, allowed=config.faults_allowed, disturb=self._apply_node_faults)
         self._faults_path = f"{config.data_dir}/{FAULTS}"
         self._disks = disks
         self.transport = transport_for(config, self, self._faults, core.state.seat.journal)
         self.gateway = Gateway(config, self)
         self.admin = Admin(config, self)
         self._inbox: list[Input] = []
-        self._held: list[Input] = []
-        self._events: list[dict[str, Any]] = []
-        self._dropped = self._dropped_told = 0  # events that the vote log had no room for, and how many of them it was told
-        self._stamp: tuple[float, int] | None = None
-        self._refused: Counter[tuple[str, str]] = Counter()
-        self._refused_at: dict[str, int] = {}
-        self._syncing = self._closed = False
-        self._no_room = ""  # why the journal cannot take more just now; until it can, the core stands still
+        self._held: list[Input] = []  # goes to the core in its next step, but does not trigger one
+        self._events: list[dict[str, Any]] = []  # not yet written to the vote log
+        self._dropped = 0  # events that did not fit into the vote log
+        self._dropped_reported = 0  # how many of them a `dropped` event has reported
+        self._step_time: tuple[float, int] | None = None  # wall time and ticks for the events of the current step
+        self._refused: Counter[tuple[str, str]] = Counter()  # by port and reason
+        self._refusal_logged_at: dict[str, int] = {}  # by port
+        self._syncing = False
+        self._closed = False
+        self._disk_full_reason = ""  # while this is set, the journal cannot grow and the core is not stepped
         self._status_line = ""
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = 0
-        self._started, self._decided_before = self._clock.steady(), core.state.log.decided
-        self.can_take = core.state.intake.has_room  # for the gateway
-        self.broadcast, self.flush, self.ticks = self.transport.broadcast, self.transport.flush, clock.steady  # for `Duties`
+        self._timer_deadline = 0
+        self._started = self._clock.steady()
+        self._decided_at_start = core.state.log.decided
+        # The gateway and the executor call these for every message, so they are aliases: a method would add a call.
+        self.can_take = core.state.intake.has_room
+        self.broadcast = self.transport.broadcast
+        self.flush = self.transport.flush
+        self.ticks = clock.steady
         self._duties = Duties(core, journal, file, self)
 
     async def start(self) -> None:
         """Open the peer port, the client port and the admin socket.
 
-        Raises: OSError naming the port that cannot be had.
+        Raises: OSError naming the port that is unavailable.
         """
         self._loop = asyncio.get_running_loop()
         state = self._core.state
@@ -136,7 +142,7 @@ class Node:
         await self.transport.start()
         self.connect(state.log.members)
         await self.gateway.start()
-        self._look()
+        self._watch_journal()
         self._pump()
 
     def connect(self, members: Iterable[Member]) -> None:
@@ -148,7 +154,10 @@ class Node:
         )
 
     async def close(self, reason: str) -> None:
-        """Stop the node: fsync the file, which no running node may be left to repair, log the reason and close everything."""
+        """Fsync the shared file, log the reason and close everything.
+
+        The fsync is needed because there may be no node left to repair the file after a power failure.
+        """
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -163,44 +172,48 @@ class Node:
         self._file.close()
         self._journal.close()
 
-    # --- what the outside brings (PeerEvents, NodePort, AdminPort) ---
+    # --- calls from the network (PeerEvents, NodePort, AdminPort) ---
 
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
-        """A peer's message."""
-        if not self._inbox:  # as in `later`, without a call: there are thousands a second
+        """Queue a peer's message for the core."""
+        if not self._inbox:  # `enqueue_input`, inlined for speed: this runs thousands of times a second
             self._loop.call_soon(self._pump)
         self._inbox.append(new_received((sender, message)))
 
     def on_link(self, peer: NodeId, up: bool) -> None:
-        """The link to a peer came up or went down."""
-        self._trace("peer_up", peer=peer) if up else self._trace("peer_down", peer=peer, reason="connection lost")
+        """Log that the link to a peer came up or went down, and tell the core."""
+        if up:
+            self._trace("peer_up", peer=peer)
+        else:
+            self._trace("peer_down", peer=peer, reason="connection lost")
         self.later(LinkChanged(peer, up, self.transport.level_of(peer)))
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:
-        """The link to a peer is too busy for more bulk data, or no longer is."""
+        """Tell the core whether the link to a peer is too busy for more bulk data."""
         self.later(LinkBusy(peer, busy))
 
     def on_refused(self, port: str, reason: str) -> None:
-        """Input from outside was refused: count it, and log at most one line per second and port."""
+        """Count refused input, and log at most one event per second and port."""
         self._refused[port, reason] += 1
         now = self._clock.steady()
-        if now - self._refused_at.get(port, -REFUSED_EVERY) >= REFUSED_EVERY:
-            self._refused_at[port] = now
+        if now - self._refusal_logged_at.get(port, -REFUSED_EVERY) >= REFUSED_EVERY:
+            self._refusal_logged_at[port] = now
             self._trace("refused", port=port, reason=reason, count=self._refused.total())
             self._loop.call_soon(self._pump)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
-        """Messages of a client of this node."""
+        """Queue a client's messages for the core."""
+        # The first branch is a shortcut for the most common case.
         size = len(messages[0].block) if len(messages) == 1 else sum(map(len, map(_block_of, messages)))
         self._core.state.intake.coming += size
         self.later(Submitted(messages, client))
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
-        """Call `answer` with the highest number of the session that is decided and in the file."""
+        """Call `answer` with the session's highest sequence number that is decided and in the file."""
         self.later(Asked(session, answer))
 
     def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
-        """Call `answer` with an offset behind everything that any node has acknowledged so far."""
+        """Call `answer` with a file offset that lies after every message acknowledged so far by any node."""
         self.later(Asked(LOG_END, answer))
 
     def log_end(self) -> int:
@@ -218,23 +231,26 @@ class Node:
             return b""
         try:
             return self._file.read(start, size)
-        except FileDiskError:  # the reader is told, and its refusal is counted
+        except FileDiskError:  # the caller sends the reader an error and counts it
             return b""
 
     def waiting(self) -> int:
-        """How many messages of clients are in the queue."""
+        """Return the number of client messages in the queue."""
         return self._core.state.intake.count + self._core.state.intake.held
 
     def has_leader(self) -> bool:
-        """Whether a leader is known and has decided a round of its term here."""
+        """Return whether a leader is known and this node has seen a round of its term decided."""
         return has_current_leader(self._core.state)
 
     def status(self) -> dict[str, Any]:
-        """The node's state, for people and programs."""
-        uptime, links = (self._clock.steady() - self._started) / 1_000_000, self.transport.links()
+        """Return the response to `{"op":"status"}`."""
+        uptime = (self._clock.steady() - self._started) / 1_000_000
+        links = self.transport.links()
+        healthy, why = self.health()
         return {
             **status_of(self._core.state, {peer: link.connected for peer, link in links.items()}),
-            **dict(zip(("healthy", "why"), self.health(), strict=True)),
+            "healthy": healthy,
+            "why": why,
             "sent": sum(link.sent for link in links.values()),
             "cluster": self._config.cluster,
             "generation": self._config.generation,
@@ -247,22 +263,24 @@ class Node:
         }
 
     def status_line(self) -> str:
-        """`status` for clients: made once between two steps of the core, however many ask."""
-        self._status_line = self._status_line or ok_line(self.status())
+        """Return `status` encoded for clients. The result is cached until the next step of the core."""
+        if not self._status_line:
+            self._status_line = ok_line(self.status())
         return self._status_line
 
     def metrics(self) -> str:
-        """What a monitoring tool wants to know, in the text format of OpenMetrics."""
+        """Return the node's metrics in the OpenMetrics text format."""
         connected = {peer: link.connected for peer, link in self.transport.links().items()}
+        healthy, _ = self.health()
         facts = Facts(
-            self._config.cluster,
-            self.health()[0],
-            self._clock.steady() - self._started,
-            self._core.state.log.decided - self._decided_before,
-            self.gateway.connections,
-            self._refused,
-            connected,
-            {"journal": self._config.data_dir, "file": self._config.shared_dir},
+            cluster=self._config.cluster,
+            is_healthy=healthy,
+            uptime=self._clock.steady() - self._started,
+            rounds=self._core.state.log.decided - self._decided_at_start,
+            clients=self.gateway.connections,
+            refused=self._refused,
+            connected=connected,
+            disks={"journal": self._config.data_dir, "file": self._config.shared_dir},
         )
         return metrics_of(self._core.state, facts)
 
@@ -272,35 +290,38 @@ class Node:
         return self._config.cluster
 
     def health(self) -> tuple[bool, str]:
-        """Whether a message sent to this node would be written (rule 55), and why not."""
-        if self._no_room:
-            return False, self._no_room
+        """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""
+        if self._disk_full_reason:
+            return False, self._disk_full_reason
         healthy, why = health_of(self._core.state)
-        if not healthy:
-            why = "; ".join([why, *[f"node {peer} {problem}" for peer, problem in self.transport.unspoken.items()]])
-        return healthy, why
+        if healthy:
+            return True, why
+        reasons = [why]
+        for peer, problem in self.transport.unspoken.items():
+            reasons.append(f"node {peer} {problem}")
+        return False, "; ".join(reasons)
 
     def outage(self) -> str:
-        """Why requests time out although a majority may be there; or empty."""
+        """Return why requests time out if the cause is not a missing majority, else an empty string."""
         problem = explain_timeout(self._core.state)
         return problem.why if problem.code == UNAVAILABLE else ""
 
     def members(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Carry out `{"op":"members"}`, with `add` or `remove`, or `{"op":"lead"}`; a leader begins it and answers at once."""
+        """Handle `{"op":"members"}` or `{"op":"lead"}`. The leader starts a requested change and responds at once."""
         try:
-            wish = read_wish(request)
+            change = read_wish(request)
         except ValueError as error:
             return {"ok": False, "error": str(error)}
         state = self._core.state
-        problem = "" if wish is None else objection(state, wish)
-        if problem:
-            return {"ok": False, "error": f"{problem}.", "leader": state.role.leader}
-        if wish is not None:
-            self.later(wish)
+        if change is not None:
+            problem = objection(state, change)
+            if problem:
+                return {"ok": False, "error": f"{problem}.", "leader": state.role.leader}
+            self.later(change)
         return {"ok": True, **members_of(state)}
 
     def fault(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Carry out a fault request if the cluster allows faults."""
+        """Handle a request to inject, heal or list faults, if the cluster allows faults."""
         answer = self._panel.handle(request, self._clock.steady())
         if answer.get("applied"):
             self._trace("fault", fault=answer["fault"].get("kind"), detail=answer["fault"])
@@ -311,69 +332,83 @@ class Node:
         self._loop.call_soon(self._pump)
         return answer
 
-    def _disturb(self, handicap: Handicap) -> None:
-        self._clock.skew(handicap.skew)
+    def _apply_node_faults(self, faults: Handicap) -> None:
+        """Apply the faults that affect this node itself: its clock, its disks and its clients."""
+        self._clock.skew(faults.skew)
         if self._disks is not None:
-            self._disks.disturb(handicap.fsync, fails=handicap.eio)
-        self.gateway.turn_away(handicap.move)
+            self._disks.disturb(faults.fsync, fails=faults.eio)
+        self.gateway.turn_away(faults.move)
 
-    # --- what the duties need (Outside) ---
+    # --- calls from the executor (`Driver`) ---
 
     def later(self, item: Input) -> None:
-        """Feed this to the core after everything else that has arrived."""
+        """Append an input to the inbox, and schedule a step of the core."""
         if not self._inbox:
             self._loop.call_soon(self._pump)
         self._inbox.append(item)
 
     def with_next(self, item: Input) -> None:
-        """Feed this to the core with the next step."""
+        """Keep an input for the next step of the core, without scheduling one."""
         self._held.append(item)
 
     def sync(self, index: int) -> None:
-        """fsync the shared file in a thread: acks do not wait for it, as the journals can rebuild the file."""
+        """Fsync the shared file in a thread. Acknowledgements do not wait for it: the journals can rebuild the file."""
         if not self._syncing:
             self._syncing = True
-            self._loop.run_in_executor(None, self._duties.sync_file, index).add_done_callback(self._synced)
+            future = self._loop.run_in_executor(None, self._duties.sync_file, index)
+            future.add_done_callback(self._on_file_synced)
 
     def trace(self, event: dict[str, Any]) -> None:
-        """One event for the vote log."""
-        wall, ticks = self._stamp or (self._clock.wall(), self._clock.steady())
+        """Add the time, the term and a line number to an event, and queue it for the vote log."""
+        wall, ticks = self._step_time or (self._clock.wall(), self._clock.steady())
         event.setdefault("term", self._core.state.term)
         self._log_line += 1
         event["line"] = self._log_line
         self._events.append({"ts": round(wall, 6), "mono": ticks, "node": self._config.node, "event": ""} | event)
 
-    # --- the pump ---
+    # --- the main loop ---
 
     def _pump(self) -> None:
-        """Step the core with all inputs, carry out its output, feed back the disk's results, until nothing is left to do."""
+        """Feed the inbox to the core and execute its output. Repeat with the disk's results until there are none.
+
+        This is the hot path. It tests each condition before making a call, and is not split up, to save function calls.
+        """
         self._status_line = ""
-        if (self._closed or self._no_room or self._faults.active) and not self._may_go_on():
+        needs_check = self._closed or self._disk_full_reason or self._faults.active
+        if needs_check and not self._prepare_step():
             return
-        inputs, self._inbox = self._inbox, []
+        inputs = self._inbox
+        self._inbox = []
         now = self._clock.ticks()
-        self._closed = True  # after an error, nothing may be said any more that the disk does not hold (rule 24)
+
+        # If an exception escapes, the core may be ahead of the disk, and the node must not send anything more
+        # (invariant 24). So it counts as closed until the loop has finished.
+        self._closed = True
         while True:
             if self._held:
-                inputs, self._held = self._held + inputs, []
-            out = self._core.step(now, inputs)
-            if out.trace:  # these events happened now, not when the disk is done
-                self._stamp = (self._clock.wall(), self._clock.steady())
+                inputs = self._held + inputs
+                self._held = []
+            output = self._core.step(now, inputs)
+            if output.trace:  # events get the time of the step, not the time after the fsync
+                self._step_time = (self._clock.wall(), self._clock.steady())
             if self._core.state.log.expelled:
                 self.transport.expel(expelled(self._core.state))
             try:
-                inputs = self._duties.obey(out)
+                inputs = self._duties.obey(output)
             except JournalFull as error:
-                self._wait_for_room(out, error)
+                self._wait_for_disk_space(output, error)
                 break
             if not inputs:
                 break
-            before, now = now, self._clock.ticks()
-            if now - before > PAUSED_TICKS:
+            step_started = now
+            now = self._clock.ticks()
+            if now - step_started > PAUSED_TICKS:
                 self._held += inputs
-                self._hear_first()
+                self._drain_sockets_first()
                 break
-        self._closed, self._stamp = False, None
+        self._closed = False
+        self._step_time = None
+
         if self.transport.dirty:
             self.transport.flush()
         if self.gateway.dirty or self.gateway.pacer.backlog or self.gateway.readers.idle:
@@ -381,122 +416,140 @@ class Node:
         if self._events:
             self._write_events()
         deadline = self._core.deadline()
-        if self._timer is None or deadline < self._timer_at:
-            self._arm(deadline)
+        if self._timer is None or deadline < self._timer_deadline:
+            self._set_timer(deadline)
 
-    def _may_go_on(self) -> bool:
-        """Whether the core may be stepped. Faults whose time is over end first."""
+    def _prepare_step(self) -> bool:
+        """Return whether the core may be stepped. If so, heal the faults that have expired."""
         if self._closed:
             return False
-        if self._no_room:
-            self._turn_away()
+        if self._disk_full_reason:
+            self._reject_inbox()
             return False
         for rule in self._panel.poll(self._clock.steady()):
             self._trace("heal", fault=rule.get("kind"))
         return True
 
-    def _wait_for_room(self, out: Output, error: JournalFull) -> None:
-        """The core stands still, as on a disk that takes its time: it has taken in what the journal has not (rule 25)."""
-        for done in (out.state, out.early, out.bulk):
-            done.clear()
-        self._no_room = f"no room for the journal: {error.fact}"
-        self._loop.call_later(ROOM_S, self._go_on, out)
+    def _wait_for_disk_space(self, output: Output, error: JournalFull) -> None:
+        """Stop stepping the core, and schedule a retry of the output that the journal had no space for.
 
-    def _go_on(self, out: Output) -> None:
-        """Try again to carry out what is owed; meanwhile clients are answered in time."""
+        The core already has rounds that the journal lacks, so it has to wait, just as for a slow disk (invariant 25).
+        """
+        # These parts were executed before the error, and must not be repeated.
+        output.state.clear()
+        output.early.clear()
+        output.bulk.clear()
+        self._disk_full_reason = f"no room for the journal: {error.fact}"
+        self._loop.call_later(ROOM_S, self._retry_output, output)
+
+    def _retry_output(self, output: Output) -> None:
+        """Retry the rest of an output. If the disk is still full, answer the clients whose requests have timed out."""
         if self._closed:
             return
-        self._closed = True  # as in `_pump`
+        self._closed = True  # stays set if an exception escapes, as in `_process_inbox`
         try:
-            self._held = self._duties.obey(out) + self._held
-            self._no_room = ""
-            self._hear_first()
+            self._held = self._duties.obey(output) + self._held
+            self._disk_full_reason = ""
+            self._drain_sockets_first()
         except JournalFull as error:
-            self._wait_for_room(out, error)
-            intake, now = self._core.state.intake, self._clock.ticks()
+            self._wait_for_disk_space(output, error)
+            intake = self._core.state.intake
+            now = self._clock.ticks()
             intake.tend(now)
             give_up_late(self._core.state, now)
             self._duties.answer_all(intake.take_answers(now))
             self.gateway.flush()
         self._closed = False
 
-    def _turn_away(self) -> None:
-        """Without room in the journal, clients have to try again, and what peers say is lost, as on a link that fails."""
-        inputs, self._inbox = self._inbox, []
+    def _reject_inbox(self) -> None:
+        """Empty the inbox while the disk is full: tell clients to retry, and drop peers' messages like a broken link."""
+        inputs = self._inbox
+        self._inbox = []
         self._core.state.intake.coming = 0
         for item in inputs:
             if isinstance(item, Submitted):
+                reason = f"{self._disk_full_reason}; send it again"
                 for message in item.messages:
-                    item.client.failed(message.session, message.seq, "no_quorum", f"{self._no_room}; send it again", True)
+                    item.client.failed(message.session, message.seq, "no_quorum", reason, True)
             elif isinstance(item, Asked):
                 item.client(None)
             elif not isinstance(item, Received):
                 self._held.append(item)
         self.gateway.flush()
 
-    def _look(self) -> None:
-        """A node whose journal was removed must not go on, even if it has nothing to write."""
+    def _watch_journal(self) -> None:
+        """Check periodically that the journal exists. A node that has lost it must exit, even if it is idle."""
         if not self._closed:
             self._journal.check_in_place()
-            self._loop.call_later(LOOK_S, self._look)
+            self._loop.call_later(LOOK_S, self._watch_journal)
 
-    def _synced(self, done: asyncio.Future[Input]) -> None:
+    def _on_file_synced(self, future: asyncio.Future[Input]) -> None:
         self._syncing = False
         if not self._closed:
-            self.later(done.result())
+            self.later(future.result())
 
-    def _arm(self, deadline: int) -> None:
-        """Set the one timer. It is left alone where something is due later than it: firing too early does no harm."""
+    def _set_timer(self, deadline: int) -> None:
+        """Replace the timer. Callers need not do so when the deadline moves later, since firing early is harmless."""
         if self._timer is not None:
             self._timer.cancel()
         delay = max(0, deadline - self._clock.ticks()) / 1_000_000
-        self._timer_at = deadline
+        self._timer_deadline = deadline
         self._timer = self._loop.call_later(delay, self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
-        if self._clock.ticks() - self._timer_at > PAUSED_TICKS:
-            self._hear_first()
+        if self._clock.ticks() - self._timer_deadline > PAUSED_TICKS:
+            self._drain_sockets_first()
         else:
             self._pump()
 
-    def _hear_first(self) -> None:
-        """After a pause, or a long wait for the disk: step when what has arrived meanwhile is in the inbox (rule 49)."""
+    def _drain_sockets_first(self) -> None:
+        """Schedule the next step for after the event loop has read the sockets.
+
+        After a pause or a slow fsync, the core must see the messages that arrived meanwhile before it acts on a timeout
+        (invariant 49).
+        """
         self._loop.call_later(0.001, self._loop.call_soon, self._pump)
 
     def _trace(self, event: str, **fields: Any) -> None:
         self.trace({"event": event, **fields})
 
     def _write_events(self) -> None:
-        """Write the new events to the vote log; it drops events when it is full, and notes later how many (rule 70)."""
-        events, self._events = self._events, []
-        untold = self._dropped - self._dropped_told
-        if untold:
-            self._trace("dropped", count=untold, last=self._core.state.log.last.index)
+        """Write the queued events to the vote log. If it is full, drop them and log their count later (invariant 70)."""
+        events = self._events
+        self._events = []
+        unreported = self._dropped - self._dropped_reported
+        if unreported:
+            self._trace("dropped", count=unreported, last=self._core.state.log.last.index)  # appends to `_events`
         if self._log(votelog.encode(*self._events, *events)):
-            self._dropped_told = self._dropped
+            self._dropped_reported = self._dropped
         else:
             self._dropped += len(events)
         self._events.clear()
 
 
 def read_wish(request: dict[str, Any]) -> Wish | None:
-    """What a request of the operator wants changed, None where it only asks.
+    """Return the change that an admin request asks for, or None if it only lists the members.
 
-    Raises: ValueError, which says what is wrong.
+    Raises: ValueError with a message for the user.
     """
-    add, remove = request.get("add"), request.get("remove")
+    add = request.get("add")
+    remove = request.get("remove")
     if request["op"] == "lead":
-        return HandOver(_seat(request.get("node"), "node"))
+        return HandOver(_parse_node_id(request.get("node"), "node"))
     if add is None:
-        return None if remove is None else RemoveMember(_seat(remove, "remove"), _key(request.get("key", "")))
+        if remove is None:
+            return None
+        return RemoveMember(_parse_node_id(remove, "remove"), _parse_key(request.get("key", "")))
     if not isinstance(add, dict) or remove is not None:
-        raise ValueError('add is an object like {"node":5,"address":"host:port"}, and not together with remove.')
-    return AddMember(_seat(add.get("node"), "node"), str(Address.parse(str(add.get("address")))))
+        raise ValueError('add must be an object like {"node":5,"address":"host:port"}, and cannot be combined with remove.')
+    node_id = _parse_node_id(add.get("node"), "node")
+    address = Address.parse(str(add.get("address")))
+    return AddMember(node_id, str(address))
 
 
-def _key(value: object) -> bytes:
-    """The key that is to be expelled, if any."""
+def _parse_key(value: object) -> bytes:
+    """Parse the hash of the TLS key to revoke. An empty string means that there is none."""
     if value == "":
         return b""
     if not isinstance(value, str) or len(value) != 2 * KEY_SIZE:
@@ -504,7 +557,7 @@ def _key(value: object) -> bytes:
     return bytes.fromhex(value)
 
 
-def _seat(value: object, name: str) -> NodeId:
+def _parse_node_id(value: object, name: str) -> NodeId:
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < MAX_NODES:
         raise ValueError(f"{name} is {value!r}. It must be the number of a node, 0 to {MAX_NODES - 1}.")
     return value

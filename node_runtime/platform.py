@@ -1,6 +1,6 @@
-"""What the operating system can do: the one module that knows where Linux, macOS and Windows differ.
+"""Operating system calls. This is the only module that handles the differences between Linux, macOS and Windows.
 
-Nothing here imports what only one of them has until it is called, so that every program can import it everywhere.
+Platform-specific modules are imported inside the functions, so this module can be imported everywhere.
 """
 
 from __future__ import annotations
@@ -14,41 +14,49 @@ import time
 from collections.abc import Callable
 from typing import TextIO
 
-IS_POSIX = os.name == "posix"  # what nodes need as processes: fork, UNIX sockets, signals that pause. Containers run anywhere
+# Running nodes as local processes needs POSIX: fork, UNIX sockets and SIGSTOP. Containers run on any system.
+IS_POSIX = os.name == "posix"
 BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows translates line ends
 NO_LINKS = getattr(os, "O_NOFOLLOW", 0)
 ENDINGS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name))
 
-END_OF_INPUT = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # how people end what they type
+END_OF_INPUT = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 
 FULL = {errno.ENOSPC, errno.EDQUOT}
-SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # the system may have again soon what it lacks now
-_MISSING = {errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOTTY}  # a file system does not have this call
-_ZEROS = 1024 * 1024
+SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # temporary, so worth a retry
+_UNSUPPORTED_ERRORS = {
+    errno.EINVAL,
+    errno.ENOTSUP,
+    errno.EOPNOTSUPP,
+    errno.ENOSYS,
+    errno.ENOTTY,
+}  # the file system lacks the call
+_ZERO_FILL_BYTES = 1024 * 1024
 
-_LOCKED = 1 << 30  # Windows locks bytes, and then only the holder can read them: take one behind all that a file says
-_ESCAPES = 4  # ENABLE_VIRTUAL_TERMINAL_PROCESSING
+# Windows locks byte ranges, which other processes then cannot read. So lock a byte far beyond the file's content.
+_LOCK_OFFSET = 1 << 30
+_ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 
 
 # --- files ---
 
 
 def lock(handle: int, *, shared: bool = False) -> bool:
-    """Lock an open file without waiting; False where another process has it. It is released when the file is closed.
+    """Lock an open file without waiting. Return False if another process holds the lock. Closing the file releases it.
 
-    On Windows, a shared lock is like any other: two who ask at the same moment may each believe that a third one has it.
+    Windows has no shared locks, so two processes that probe at the same moment may each conclude that a third one holds it.
     """
     if sys.platform == "win32":
         import msvcrt
 
-        place = os.lseek(handle, 0, os.SEEK_CUR)
-        os.lseek(handle, _LOCKED, os.SEEK_SET)
+        position = os.lseek(handle, 0, os.SEEK_CUR)
+        os.lseek(handle, _LOCK_OFFSET, os.SEEK_SET)
         try:
             msvcrt.locking(handle, msvcrt.LK_NBLCK, 1)
         except OSError:
             return False
         finally:
-            os.lseek(handle, place, os.SEEK_SET)
+            os.lseek(handle, position, os.SEEK_SET)
         return True
     import fcntl
 
@@ -69,29 +77,31 @@ def _write_at(handle: int, data: bytes | bytearray | memoryview, offset: int) ->
     return os.write(handle, data)
 
 
-# `pread` and `pwrite`. Where there are none, the file's position moves, so no two threads may share the file.
+# `pread` and `pwrite`. The fallbacks move the file position, so threads must not share the descriptor.
 read_at: Callable[[int, int, int], bytes] = getattr(os, "pread", _read_at)
 write_at: Callable[[int, bytes | bytearray | memoryview, int], int] = getattr(os, "pwrite", _write_at)
 
 
 def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
-    """Remove a lock file, called once while it `is_held` and once after: Windows only removes files that nobody has open.
+    """Remove a lock file. Call this twice: while the lock is held, and after releasing it.
 
-    Elsewhere it has to go before its lock does. Later, it might be the new one of somebody else.
+    Windows can only remove a file that nobody has open, so there the second call removes it. On POSIX the first call does,
+    because after the release the path may already belong to another process.
     """
     if is_held == IS_POSIX:
-        with contextlib.suppress(FileNotFoundError, *([] if IS_POSIX else [PermissionError])):
+        ignored: list[type[OSError]] = [FileNotFoundError] if IS_POSIX else [FileNotFoundError, PermissionError]
+        with contextlib.suppress(*ignored):
             os.unlink(path)
 
 
 def disk_space(status: os.stat_result) -> int:
-    """Bytes that a file takes on the disk, as far as the system says."""
+    """Return the bytes that a file occupies on disk, or its size if the system does not report that."""
     blocks = getattr(status, "st_blocks", None)
     return status.st_size if blocks is None else int(blocks) * 512
 
 
 def free_space(path: str) -> int:
-    """Bytes that are left for this process on the disk of a directory; 0 if it cannot be asked any more."""
+    """Return the bytes available to this process on a directory's disk, or 0 on an error."""
     try:
         status = os.statvfs(path)
     except OSError:
@@ -100,24 +110,24 @@ def free_space(path: str) -> int:
 
 
 def sync_data(handle: int) -> None:
-    """Return when a file's bytes and its size are on the disk."""
+    """Flush a file's data and size to disk."""
     if hasattr(os, "fdatasync"):
         os.fdatasync(handle)
     else:
-        _sync(handle)
+        _full_fsync(handle)
 
 
 def sync_names(handle: int) -> None:
-    """Return when the names in an open directory are on the disk. Some mounts have no such call: they keep names themselves."""
+    """Flush the entries of an open directory to disk. Mounts that do not support this persist them on their own."""
     try:
-        _sync(handle)
+        _full_fsync(handle)
     except OSError as error:
-        if error.errno not in _MISSING:
+        if error.errno not in _UNSUPPORTED_ERRORS:
             raise
 
 
 def sync_path(path: os.PathLike[str]) -> None:
-    """Return when a file, or the names in a directory, are on the disk, as far as the system offers that."""
+    """Flush a file or the entries of a directory to disk, as far as the system supports it."""
     if not IS_POSIX and os.path.isdir(path):
         return
     handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
@@ -127,8 +137,8 @@ def sync_path(path: os.PathLike[str]) -> None:
         os.close(handle)
 
 
-def _sync(handle: int) -> None:
-    """fsync; that of macOS leaves everything in the drive's own memory, where a power failure loses it."""
+def _full_fsync(handle: int) -> None:
+    """Fsync a file. On macOS use F_FULLFSYNC, since its fsync leaves the data in the drive's volatile cache."""
     if IS_POSIX:
         import fcntl
 
@@ -136,7 +146,7 @@ def _sync(handle: int) -> None:
             try:
                 fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
             except OSError as error:
-                if error.errno not in _MISSING:
+                if error.errno not in _UNSUPPORTED_ERRORS:
                     raise
             else:
                 return
@@ -144,24 +154,24 @@ def _sync(handle: int) -> None:
 
 
 def reserve(handle: int, size: int) -> None:
-    """Make a file at least `size` bytes long, and reserve the room: a full disk shows here."""
+    """Extend a file to at least `size` bytes and allocate the space, so that a full disk is detected now."""
     if hasattr(os, "posix_fallocate"):
         try:
             os.posix_fallocate(handle, 0, size)
         except OSError as error:
-            if error.errno not in _MISSING:
+            if error.errno not in _UNSUPPORTED_ERRORS:
                 raise
         else:
             return
     end = os.fstat(handle).st_size
-    while end < size:  # as glibc does where a file system cannot reserve room, and musl does not
-        end += write_at(handle, bytes(min(_ZEROS, size - end)), end)
+    while end < size:  # write zeros instead; glibc has this fallback built in, but musl does not
+        end += write_at(handle, bytes(min(_ZERO_FILL_BYTES, size - end)), end)
 
 
 def boot_id() -> str | None:
-    """Names this run of the machine, on which all monotonic clocks are one. None where the system has no such name."""
-    with contextlib.suppress(OSError), open("/proc/sys/kernel/random/boot_id", encoding="ascii") as linux:
-        return linux.read().strip()
+    """Return the ID of the current boot, or None if there is none. Processes with the same ID share a monotonic clock."""
+    with contextlib.suppress(OSError), open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
+        return file.read().strip()
     if not IS_POSIX:
         return None
     import ctypes
@@ -177,29 +187,29 @@ def boot_id() -> str | None:
 
 
 def name() -> str:
-    """Linux, WSL, macOS or Windows."""
+    """Return "Linux", "WSL", "macOS" or "Windows"."""
     if sys.platform == "linux" and "microsoft" in os.uname().release.lower():
         return "WSL"
     return {"linux": "Linux", "darwin": "macOS", "win32": "Windows"}.get(sys.platform, sys.platform)
 
 
 def is_root() -> bool:
-    """Whether this process may give files to other users."""
+    """Return whether this process runs as root, and so may change the owner of files."""
     return hasattr(os, "geteuid") and os.geteuid() == 0
 
 
 def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
-    """Give a file, or a link itself, to a user; only root can."""
+    """Change the owner of a file, without following symbolic links. Requires root."""
     os.chown(path, uid, gid, follow_symlinks=False)
 
 
 def user() -> tuple[int, int]:
-    """The (uid, gid) of this process. On Windows, nobody has one, and containers may write to its drives as any user: root."""
+    """Return the (uid, gid) of this process. On Windows return root's, since any container user may write to its drives."""
     return (os.getuid(), os.getgid()) if hasattr(os, "getuid") else (0, 0)
 
 
 def allow_descriptors(count: int) -> None:
-    """Let this process have `count` open files, or as many as its user may have."""
+    """Raise the soft limit on open files to `count`, or to the hard limit if that is lower."""
     if not IS_POSIX:
         return  # there is no such limit
     import resource
@@ -209,16 +219,16 @@ def allow_descriptors(count: int) -> None:
 
 
 def most_descriptors() -> int:
-    """How many open files this process may have."""
+    """Return the limit on open files of this process."""
     try:
         import resource
-    except ImportError:  # Windows, where sockets are none of them
+    except ImportError:  # Windows, where sockets do not count as open files
         return 1 << 20
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def let_others_go_first(by: int) -> None:
-    """Run with less priority, where the system lets a process choose."""
+    """Lower the scheduling priority of this process, if the system allows it."""
     if hasattr(os, "nice"):
         with contextlib.suppress(OSError):
             os.nice(by)
@@ -228,7 +238,7 @@ def let_others_go_first(by: int) -> None:
 
 
 def is_readable(handle: int, wait: float) -> bool:
-    """Whether there is input within `wait` seconds, or its end."""
+    """Wait for input or end of file. Return False if there is neither before the timeout."""
     if sys.platform == "win32":
         return _is_readable_on_windows(handle, wait)
     import select
@@ -236,34 +246,37 @@ def is_readable(handle: int, wait: float) -> bool:
     return bool(select.select([handle], [], [], wait)[0])
 
 
-def _is_readable_on_windows(handle: int, wait: float) -> bool:
-    """`select` knows only sockets there. A file can always be read; a keyboard has one line at a time."""
+def _is_readable_on_windows(handle: int, timeout: float) -> bool:
+    """Poll a pipe, since `select` only supports sockets on Windows.
+
+    A regular file is always readable. A terminal never counts as readable, since it delivers one line at a time.
+    """
     if sys.platform == "win32":
         import _winapi
         import msvcrt
 
-        until = time.monotonic() + wait
+        deadline = time.monotonic() + timeout
         while not os.isatty(handle):
             try:
                 if _winapi.PeekNamedPipe(msvcrt.get_osfhandle(handle), 0)[0]:
                     return True
-            except OSError:  # no pipe, or one whose writer is gone
+            except OSError:  # not a pipe, or its writer has closed it
                 return True
-            if time.monotonic() >= until:
+            if time.monotonic() >= deadline:
                 break
             time.sleep(0.005)
     return False
 
 
 def read_input(handle: int, size: int) -> bytes:
-    """Some bytes; none at the end. What is typed on Windows comes as UTF-8, whatever the code page."""
+    """Read some bytes, or none at end of file. Terminal input on Windows is returned as UTF-8 in any code page."""
     if IS_POSIX or not os.isatty(handle):
         return os.read(handle, size)
     return sys.stdin.readline().encode()
 
 
 def input_as_file() -> str:
-    """Where standard input can be opened by name. Windows needs a copy for that, which is gone when this process is."""
+    """Return a path from which stdin can be read. On Windows this is a temporary copy, deleted at exit."""
     if IS_POSIX:
         return "/dev/stdin"
     import atexit
@@ -278,25 +291,26 @@ def input_as_file() -> str:
 
 
 def understands_escapes(stream: TextIO) -> bool:
-    """Whether this terminal understands colours in the text; those of Windows are asked to."""
+    """Return whether a terminal supports ANSI escape sequences. On Windows, enable them first."""
     if sys.platform == "win32":
         import ctypes
         import msvcrt
 
-        console, mode = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno())), ctypes.c_ulong()
-        system = ctypes.windll.kernel32
-        is_console = system.GetConsoleMode(console, ctypes.byref(mode))
-        return bool(is_console and system.SetConsoleMode(console, mode.value | _ESCAPES))
+        console = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
+        mode = ctypes.c_ulong()
+        kernel32 = ctypes.windll.kernel32
+        is_console = kernel32.GetConsoleMode(console, ctypes.byref(mode))
+        return bool(is_console and kernel32.SetConsoleMode(console, mode.value | _ENABLE_VIRTUAL_TERMINAL_PROCESSING))
     return True
 
 
 def is_reader_gone(error: OSError) -> bool:
-    """Whether a write failed because nobody reads the pipe any more."""
+    """Return whether a write failed because the reader has closed the pipe."""
     return isinstance(error, BrokenPipeError) or (not IS_POSIX and error.errno == errno.EINVAL and error.filename is None)
 
 
 def quoted(text: str) -> str:
-    """A word as this system's shells take it."""
+    """Quote an argument for this system's shell."""
     if IS_POSIX:
         import shlex
 

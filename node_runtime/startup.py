@@ -1,4 +1,4 @@
-"""How a node gets from what is on its disk to a core; the daemon and the simulator start alike."""
+"""Builds a node's core from the files on its disk. The daemon and the simulator both start nodes this way."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def open_node(
 ) -> tuple[Core, Journal, SharedFile]:
     """Replay the journal, compare the shared file with it, and create the core, with `kept_bytes` of rounds in memory.
 
-    `shared` is the disk of the shared file, if it is another one.
+    `shared` is the storage of the shared file, if it differs from the journal's.
     Raises: JournalError, SharedFileError, DiskError, ConfigError.
     """
     with disk_errors(config.data_dir):
@@ -37,15 +37,17 @@ def open_node(
     log, journal = _replay(config, storage, prefix, kept_bytes)
     if log.base.index and not config.has_copy:
         raise ConfigError("FILE", "shared", "copies, since this journal is compacted and could not repair a shared file")
-    marks = f"{config.marks_dir or f'{config.shared_dir}/{MARK_DIR}'}/{config.cluster}"
-    claim(storage, marks, file.path, config.node, journal.fresh, journal.identity, journal.leave_members)
-    synced, copied = max(log.base.index, min(journal.synced_hint, log.decided)), None
+    marker_root = config.marks_dir or f"{config.shared_dir}/{MARK_DIR}"
+    marker_dir = f"{marker_root}/{config.cluster}"
+    claim(storage, marker_dir, file.path, config.node, journal.fresh, journal.identity, journal.leave_members)
+    synced = max(log.base.index, min(journal.synced_hint, log.decided))
+    copied = None
     if config.has_copy:
-        copied = log.find_offset(prefix.good_until)  # the rest is written again (rule 73)
+        copied = log.find_offset(prefix.good_until)  # the rest of the copy is rewritten from the log (invariant 73)
     else:
         _check_prefix(config, prefix, log, log.round(synced).end)
     core = _make_core(config, log, journal, synced, copied, ticks)
-    damaged = tuple([stretch for stretch in prefix.wrong if stretch.end <= log.base.end])
+    damaged = tuple([file_range for file_range in prefix.wrong if file_range.end <= log.base.end])
     core.state.compaction = Compaction(
         config.tunables.checkpoint_bytes, config.keep == "recent", journal.checkpoints.last_two, damaged
     )
@@ -53,7 +55,16 @@ def open_node(
 
 
 def _replay(config: NodeConfig, storage: Storage, prefix: PrefixCheck, kept_bytes: int) -> tuple[Log, Journal]:
-    log = Log(lambda first, most: journal.read(first, most), kept_bytes, lambda first, most: journal.read_if_sound(first, most))
+    """Open the journal and load its rounds into a new log, comparing the shared file with them on the way."""
+
+    # The log is needed to open the journal, so these two look up `journal` only when they are called.
+    def read(first: int, max_bytes: int) -> list[Round]:
+        return journal.read(first, max_bytes)
+
+    def read_if_sound(first: int, max_bytes: int) -> list[Round]:
+        return journal.read_if_sound(first, max_bytes)
+
+    log = Log(read, kept_bytes, read_if_sound)
 
     def on_checkpoint(checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round | None) -> None:
         log.start_at(checkpoint, sessions, base or ORIGIN)
@@ -74,14 +85,15 @@ def _replay(config: NodeConfig, storage: Storage, prefix: PrefixCheck, kept_byte
 def _make_core(
     config: NodeConfig, log: Log, journal: Journal, synced: int, copied: int | None, ticks: Callable[[], int]
 ) -> Core:
-    hard = _standing(journal)  # the last that the disk has to do, so the first timer starts after it (rule 66)
+    # This may fsync, so it comes before `ticks()`: a slow disk must not use up the first election timeout (invariant 66).
+    hard_state = _initial_hard_state(journal)
     tunables = config.tunables
     return Core(
         config.node,
         config.peers,
         config.policy,
         Timing.of(config),
-        hard,
+        hard_state,
         log,
         random.Random(config.seed).randint,
         ticks(),
@@ -93,20 +105,27 @@ def _make_core(
     )
 
 
-def _standing(journal: Journal) -> HardState:
-    """Term and vote; a damaged journal starts in a term of its own, above all in which it may have answered (rule 21)."""
-    hard = journal.state
-    if hard.recovering:
-        hard = HardState(hard.term + 1, None, True)
-        journal.save_state(hard)
-    return hard
+def _initial_hard_state(journal: Journal) -> HardState:
+    """Return the term and vote to start with.
+
+    A node with a damaged journal moves to a new term, above every term in which it may have answered (invariant 21).
+    """
+    hard_state = journal.state
+    if hard_state.recovering:
+        hard_state = HardState(hard_state.term + 1, None, True)
+        journal.save_state(hard_state)
+    return hard_state
 
 
 def _check_prefix(config: NodeConfig, prefix: PrefixCheck, log: Log, synced_end: int) -> None:
-    """A difference in fsynced bytes means foreign changes; a torn write after them is repaired later."""
-    for stretch in prefix.wrong[:1]:  # a hash does not tell at which byte
-        index = log.find_offset(stretch.start)
-        while index < stretch.last:
+    """Raise SharedFileError if the fsynced part of the file differs from the log: another program changed it.
+
+    A difference after that part may be a torn write, and is repaired later.
+    """
+    if prefix.wrong:  # a hash does not tell which byte differs, so compare the first bad range round by round
+        file_range = prefix.wrong[0]
+        index = log.find_offset(file_range.start)
+        while index < file_range.last:
             for round_ in log.batch(index + 1, KEPT_BYTES):
                 prefix.feed(round_.offset, rendered(round_))
                 index = round_.index

@@ -1,7 +1,7 @@
-"""Logs the `state` event: a node's role, leader, log and members, whenever they change in a way that no other event tells.
+"""Logs the `state` event: a node's role, leader, log and members, whenever a change is not covered by another event.
 
-`ballot` and `vote` say how a log grows within a term. With `state`, a reader of the vote log knows everything else, too: rounds
-without messages, rounds that were overwritten, terms that a node adopted silently, and changes of the members.
+`ballot` and `vote` events show how a log grows within a term. `state` adds the rest: rounds without messages, overwritten
+rounds, terms that a node adopted silently, and membership changes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ watched_fields = attrgetter("term", "role.__class__", "role.leader", "recovering
 
 
 class StateLog:
-    """Call `update` when `watched_fields` differ from `seen`, when members were met, and when round `awaited` is decided."""
+    """Logs a `state` event when the core's state has changed.
+
+    Call `update` when `watched_fields` differ from `last_fields`, when the members change, and when `awaited_round` is decided.
+    """
 
     def __init__(self, trace: Callable[[dict[str, Any]], None]) -> None:
         self.seen: tuple[Any, ...] = ()
@@ -43,7 +46,7 @@ class StateLog:
         self.awaited = _next_unlogged_decision(core)
 
     def _describe_timer(self, core: CoreState) -> dict[str, int | None]:
-        """Return how long ago a follower last heard the leader that it has just lost, and how long it would have waited."""
+        """If a follower has just lost its leader, return how long the leader was silent, and the timeout."""
         had_leader = self._logged.get("leader") is not None
         if isinstance(self._role, Follower) and had_leader and core.role.leader is None:
             return {"silent_us": core.now - self._role.heard, "timeout_us": core.election.patience + core.election.slack}

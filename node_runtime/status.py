@@ -10,9 +10,11 @@ from node_runtime.core.members import below_level, silent_members
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
+_MAX_WAITING_WRITERS = 16  # listed in the status
+
 
 def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, Any]:
-    """The fields of `{"op":"status"}` that the core knows (docs/PROTOCOL.md)."""
+    """Return the fields of the response to `{"op":"status"}` that come from the core (docs/PROTOCOL.md)."""
     healthy, why = health_of(core)
     return {
         "node": core.me,
@@ -29,19 +31,19 @@ def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, An
         "damage": [damage._asdict() for damage in sorted(core.damage.values())],
         "queue": core.intake.count,
         "sessions": len(core.log.sessions),
-        **_checkpoints(core),
+        **_checkpoint_fields(core),
         "healthy": healthy,
         "why": why,
         "writer": core.policy.name.lower(),
         "nodes": len(core.nodes),
-        **_turn(core),
-        "peers": {str(peer): _peer(core, peer, connected.get(peer, False)) for peer in core.peers},
+        **_turn_fields(core),
+        "peers": {str(peer): _peer_fields(core, peer, connected.get(peer, False)) for peer in core.peers},
         "counters": dict(core.counters),
     }
 
 
 def role_of(core: CoreState) -> str:
-    """leader, candidate, recovering or follower."""
+    """Return "leader", "candidate", "recovering" or "follower"."""
     if core.recovering:
         return "recovering"
     if isinstance(core.role, Leader):
@@ -50,27 +52,33 @@ def role_of(core: CoreState) -> str:
 
 
 def health_of(core: CoreState) -> tuple[bool, str]:
-    """Whether a message sent to this node would be written (rule 55), and why not."""
+    """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""
     problem = diagnose(core)
-    return (True, "") if problem is None else (False, problem.why)
+    if problem is None:
+        return True, ""
+    return False, problem.why
 
 
 def has_current_leader(core: CoreState) -> bool:
-    """Whether a leader is known and a round of its term is decided here."""
+    """Return whether a leader is known and this node has seen a round of its term decided."""
     return core.role.leader is not None and core.log.round(core.log.decided).term == core.term
 
 
-def _checkpoints(core: CoreState) -> dict[str, Any]:
-    plan, log = core.compaction, core.log
+def _checkpoint_fields(core: CoreState) -> dict[str, Any]:
+    compaction = core.compaction
+    log = core.log
+    outdated_members = []
+    if compaction.is_wanted and not log.level:
+        outdated_members = below_level(core, core.members)
     return {
-        "checkpoint": plan.checkpoints[-1].index if plan.checkpoints else 0,
+        "checkpoint": compaction.checkpoints[-1].index if compaction.checkpoints else 0,
         "compacted": log.base.index,
         "level": log.level,
-        "level_waits_for": below_level(core, core.members) if plan.is_wanted and not log.level else [],
+        "level_waits_for": outdated_members,
     }
 
 
-def _peer(core: CoreState, peer: NodeId, connected: bool) -> dict[str, Any]:
+def _peer_fields(core: CoreState, peer: NodeId, connected: bool) -> dict[str, Any]:
     role = core.role
     if not isinstance(role, Leader):
         return {"connected": connected, "match": None, "lag": None, "heard_ms": None}
@@ -84,25 +92,30 @@ def _peer(core: CoreState, peer: NodeId, connected: bool) -> dict[str, Any]:
 
 
 def members_of(core: CoreState) -> dict[str, Any]:
-    """The answer to `{"op":"members"}` (docs/PROTOCOL.md)."""
+    """Return the response to `{"op":"members"}` (docs/PROTOCOL.md)."""
     role = core.role
-    change = role.change if isinstance(role, Leader) else None
-    joining = change if change is not None and change.seat not in [member.seat for member in core.members] else None
+    joining = None
+    silent = []
+    if isinstance(role, Leader):
+        silent = silent_members(core, role)
+        member_ids = [member.seat for member in core.members]
+        if role.change is not None and role.change.seat not in member_ids:
+            joining = role.change.seat
     return {
         "round": core.log.listed,
         "decided": core.log.listed <= core.log.decided,
         "leader": role.leader,
-        "joining": None if joining is None else joining.seat,
-        "silent": silent_members(core, role) if isinstance(role, Leader) else [],
+        "joining": joining,
+        "silent": silent,
         "members": [
-            {"node": seat, "voter": voter, "journal": None if journal == ANY_JOURNAL else journal.hex(), "address": address}
-            for seat, journal, voter, address in core.members
+            {"node": node_id, "voter": voter, "journal": None if journal == ANY_JOURNAL else journal.hex(), "address": address}
+            for node_id, journal, voter, address in core.members
         ],
     }
 
 
-def _turn(core: CoreState) -> dict[str, Any]:
-    """The current writer and the next ones, as the leader knows them."""
+def _turn_fields(core: CoreState) -> dict[str, Any]:
+    """Return the current writer and the next ones. Only the leader knows them."""
     role = core.role
     if not isinstance(role, Leader) or role.chain is None:
         return {"holder": None, "waiting": []}
@@ -110,4 +123,4 @@ def _turn(core: CoreState) -> dict[str, Any]:
     turns = core.turns(core.log.round(chain.round))
     writers = [turn.writer for turn in turns[chain.turn :]]
     holder = {"round": chain.round, "turn": chain.turn, "writer": writers[0] if writers else None, "attempt": chain.attempt}
-    return {"holder": holder, "waiting": writers[1:17]}
+    return {"holder": holder, "waiting": writers[1 : 1 + _MAX_WAITING_WRITERS]}

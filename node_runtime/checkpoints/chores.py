@@ -1,4 +1,4 @@
-"""Runs the chores: each does a small part of its work whenever the core asks, and begins anew when it has ended or failed."""
+"""Runs the background tasks. Each one advances a little whenever the core asks, and restarts when it ends or fails."""
 
 from __future__ import annotations
 
@@ -32,105 +32,119 @@ from node_runtime.protocol.messages import Fetch, Piece
 
 
 class Chores:
-    """All work of a node on checkpoints and on damage."""
+    """Owns a node's background tasks: creating, fetching and deleting checkpoints, scrubs, repairs and lookups."""
 
-    def __init__(self, place: Workplace) -> None:
-        self._place = place
-        self._transfers = Transfers(place)
-        self.fetcher = Fetcher(place, self._transfers)
-        self._lookups = Lookups(place, self.fetcher.suspect)
-        self._making = self._again_and_again(self._make)
-        self._journal_repair = JournalRepair(place, self._transfers)
-        self._checkpoint_repair = CheckpointRepair(place, self._transfers)
-        self._to_check = 0  # the round of a `CheckCopy`
-        scrubs = self.fetcher.scrub, self._journal_repair.scrub, self._checkpoint_repair.scrub
-        others = self._delete, self._fetch, *scrubs, self._lookups.look_up
-        self._others = list(map(self._again_and_again, others))
+    def __init__(self, context: Workplace) -> None:
+        self._context = context
+        self._transfers = Transfers(context)
+        self.fetcher = Fetcher(context, self._transfers)
+        self._lookups = Lookups(context, self.fetcher.suspect)
+        self._checkpoint_task = self._run_forever(self._create_checkpoint)
+        self._journal_repair = JournalRepair(context, self._transfers)
+        self._checkpoint_repair = CheckpointRepair(context, self._transfers)
+        self._round_to_check = 0  # from the latest `CheckCopy`; 0 if there is none
+        self._other_tasks = [
+            self._run_forever(self._delete_obsolete_files),
+            self._run_forever(self._fetch_and_repair),
+            self._run_forever(self.fetcher.scrub),
+            self._run_forever(self._journal_repair.scrub),
+            self._run_forever(self._checkpoint_repair.scrub),
+            self._run_forever(self._lookups.look_up),
+        ]
         self._has_started = False
 
     def work(self, orders: Iterable[Chore]) -> None:
-        """Take the core's orders and let each chore go on for a moment.
+        """Handle the core's requests, then advance each task until it yields.
 
         Raises: JournalError, DiskError.
         """
         if not self._has_started:
             self._has_started = True
             self._report_damage_at_start()
-        with disk_errors(self._place.journal.checkpoints.directory):
-            for order in orders:
-                match order:
+        with disk_errors(self._context.journal.checkpoints.directory):
+            for request in orders:
+                match request:
                     case Received(sender, Fetch() | Piece() as message):
                         self._transfers.receive(sender, message)
                     case CatchUp(index):
                         self.fetcher.missing = index
                     case CheckCopy(index):
-                        self._to_check = index
+                        self._round_to_check = index
                     case Search():
-                        self._lookups.begin(order)
-            if Pause.BUSY in [next(job) for job in (self._making, *self._others)]:
-                self._place.report(GoOn())
+                        self._lookups.begin(request)
+            states = [next(task) for task in (self._checkpoint_task, *self._other_tasks)]
+            if Pause.BUSY in states:
+                self._context.report(GoOn())
 
     def install(self, index: int) -> None:
-        """Let the journal begin with the checkpoint that was fetched.
+        """Replace the journal's rounds with the checkpoint that was fetched.
 
-        Raises: JournalFull, after which it may be called again; DiskError.
+        Raises: JournalFull, after which the call may be retried; DiskError.
         """
         draft = self.fetcher.draft
         assert draft is not None
         assert draft.round.index == index
-        self._place.journal.install(draft)
-        self._making = self._again_and_again(self._make)
+        self._context.journal.install(draft)
+        self._checkpoint_task = self._run_forever(self._create_checkpoint)
 
-    def _make(self) -> Job[None]:
-        return make_checkpoint(self._place)
+    def _create_checkpoint(self) -> Job[None]:
+        return make_checkpoint(self._context)
 
     def _report_damage_at_start(self) -> None:
-        """Report what the replay has found. It has deleted checkpoints that it could not use, which are made again."""
-        journal = self._place.journal
-        for index in journal.checkpoints.unusable:
-            self._place.report_repair(Damage(CHECKPOINT, index, index))
-        if journal.recovering:
-            self._place.report(DamageFound(Damage(JOURNAL, journal.last_index + 1, journal.last_index + 1)))
+        """Report the damage that the replay found.
 
-    def _fetch(self) -> Job[None]:
-        """Do everything that may need a peer, in sequence, because a node has one transfer at a time."""
-        journal = self._place.journal
+        Unusable checkpoints count as repaired: the replay has deleted them, and they will be created again.
+        """
+        journal = self._context.journal
+        for index in journal.checkpoints.unusable:
+            self._context.report_repair(Damage(CHECKPOINT, index, index))
+        if journal.recovering:
+            self._context.report(DamageFound(Damage(JOURNAL, journal.last_index + 1, journal.last_index + 1)))
+
+    def _fetch_and_repair(self) -> Job[None]:
+        """Run all work that may need a peer. It runs in sequence, because a node has only one transfer at a time."""
+        journal = self._context.journal
         if journal.suspects:
             yield from self._journal_repair.repair()
         yield from self.fetcher.fetch()
-        if self._place.core.damage:
+        if self._context.core.damage:
             yield from self._checkpoint_repair.repair()
         if journal.suspects and (yield from self._checkpoint_repair.skip_lost_rounds()):
-            self._making = self._again_and_again(self._make)
-        if self._to_check:
-            yield from self._check_next_base(self._to_check)
+            self._checkpoint_task = self._run_forever(self._create_checkpoint)
+        if self._round_to_check:
+            yield from self._check_next_base(self._round_to_check)
         yield Pause.IDLE
-        if journal.suspects or self.fetcher.suspects or any(part == CHECKPOINT for part, _ in self._place.core.damage):
-            yield from self._place.rest(SECOND)
+        has_damaged_checkpoint = any(part == CHECKPOINT for part, _ in self._context.core.damage)
+        if journal.suspects or self.fetcher.suspects or has_damaged_checkpoint:  # wait before the next attempt
+            yield from self._context.rest(SECOND)
 
     def _check_next_base(self, index: int) -> Job[None]:
-        """Check the checkpoint and the part of the copy that are to replace the rounds up to `index` (rule 105)."""
-        file = self._place.journal.checkpoints.files.get(index)
-        if file is not None and (yield from self._checkpoint_repair.check(index)):  # noqa: SIM102 - two steps that yield
-            if (yield from self.fetcher.check_copy(file.checkpoint)):
-                self._place.report(CopyChecked(index))
-        self._to_check = 0
+        """Check the checkpoint and the part of the copy that are to replace the rounds up to `index` (invariant 105)."""
+        file = self._context.journal.checkpoints.files.get(index)
+        if file is not None:
+            is_intact = yield from self._checkpoint_repair.check(index)
+            if is_intact:
+                is_intact = yield from self.fetcher.check_copy(file.checkpoint)
+            if is_intact:
+                self._context.report(CopyChecked(index))
+        self._round_to_check = 0
 
-    def _delete(self) -> Job[None]:
-        plan = self._place.core.compaction
-        needed = {round_.index for round_ in (*plan.checkpoints, plan.next_base) if round_ is not None}
-        yield Pause.BUSY if self._place.journal.delete_one(needed | self._transfers.being_read) else Pause.IDLE
+    def _delete_obsolete_files(self) -> Job[None]:
+        compaction = self._context.core.compaction
+        needed = {round_.index for round_ in (*compaction.checkpoints, compaction.next_base) if round_ is not None}
+        has_deleted = self._context.journal.delete_one(needed | self._transfers.being_read)
+        yield Pause.BUSY if has_deleted else Pause.IDLE
 
-    def _again_and_again(self, chore: Callable[[], Job[None]]) -> Job[None]:
-        """A chore has promised nothing to anybody, so a full disk only delays it."""
+    def _run_forever(self, start_task: Callable[[], Job[None]]) -> Job[None]:
+        """Restart a task whenever it ends. A full disk only delays it, since no acknowledgement depends on it."""
         while True:
             try:
-                yield from chore()
+                yield from start_task()
                 continue
             except FileDiskError as error:
-                self._place.report(FileFailed(error.fact))
+                self._context.report(FileFailed(error.fact))
             except OSError as error:
                 if error.errno not in platform.FULL:
                     raise
-                self._place.trace({"event": "checkpoint_delayed", "error": str(error.strerror)})
-            yield from self._place.rest(5 * SECOND)
+                self._context.trace({"event": "checkpoint_delayed", "error": str(error.strerror)})
+            yield from self._context.rest(5 * SECOND)

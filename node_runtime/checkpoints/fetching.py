@@ -1,12 +1,11 @@
-"""Gets from other nodes what no journal has any more: a checkpoint, and old parts of the file (rules 94 and 97).
+"""Fetches from other nodes what has been compacted away: a checkpoint, and old parts of the file (invariants 94 and 97).
 
-A stretch is written only after all of it has matched its hash, so a copy never shows a byte that was not decided.
+A range of the file is written only after all of it has matched its hash, so a copy never contains a byte that was not decided.
 """
 
 from __future__ import annotations
 
 import hashlib
-from itertools import takewhile
 
 from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
 from node_runtime.checkpoints.transfer import Transfers
@@ -18,75 +17,89 @@ from node_runtime.protocol.round_codec import rendered
 
 
 class Fetcher:
-    """Catches up with a log that begins at round `missing`, and repairs the `suspects` of this node's copy."""
+    """Catches up with a leader whose log starts at `needed_round`, and repairs the `suspect_ranges` of this node's copy."""
 
-    def __init__(self, place: Workplace, transfers: Transfers) -> None:
-        self._place = place
+    def __init__(self, context: Workplace, transfers: Transfers) -> None:
+        self._context = context
         self._transfers = transfers
         self.missing = 0
         self.draft: CheckpointFile | None = None  # the checkpoint that was fetched last
-        self.suspects = set(place.core.compaction.damaged)
-        self._unsynced: set[Stretch] = set()  # written without a successful fsync: they may only look right (rule 45)
-        self._filled = 0  # up to this byte, an earlier attempt to catch up has filled the copy
-        self._supplier: NodeId | None = None  # who delivered last
+        self.suspects = set(context.core.compaction.damaged)
+        self._unsynced: set[Stretch] = set()  # not fsynced, so they may be correct only in the page cache (invariant 45)
+        self._filled_end = 0  # an earlier attempt to catch up has filled the copy up to this offset
+        self._last_source: NodeId | None = None  # the peer of the last successful download, which is asked first
 
     def suspect(self, start: int, end: int) -> None:
-        """Have these bytes of the copy checked, as far as the journal does not have them."""
-        base = self._place.journal.checkpoints.base
-        if base is not None:
-            self.suspects.update(takewhile(lambda stretch: stretch.start < end, base.checkpoint.stretches(start)))
+        """Queue bytes [start, end) of the copy for a check, as far as they precede the base of the journal."""
+        base = self._context.journal.checkpoints.base
+        if base is None:
+            return
+        for file_range in base.checkpoint.stretches(start):
+            if file_range.start >= end:
+                break
+            self.suspects.add(file_range)
 
     def fetch(self) -> Job[None]:
-        """Try once to get all that is needed."""
-        for stretch in sorted(self.suspects):
-            if (yield from self._restore(stretch, is_repair=True)):
-                self.suspects.remove(stretch)
-        if self.missing > self._place.core.log.decided:
+        """Try once to repair the suspect ranges and to catch up."""
+        for file_range in sorted(self.suspects):
+            is_restored = yield from self._restore(file_range, is_repair=True)
+            if is_restored:
+                self.suspects.remove(file_range)
+        if self.missing > self._context.core.log.decided:
             yield from self._catch_up()
-        self.missing = 0  # if it still is, the leader says so again
+        self.missing = 0  # if this node is still behind, the leader will say so again
 
     def check_copy(self, checkpoint: Checkpoint) -> Job[bool]:
-        """Compare the copy with the hashes from the base up to a checkpoint, and repair it. Returns whether it matches."""
-        for stretch in checkpoint.stretches(self._place.core.log.base.end):
-            if not (yield from self._restore(stretch, is_repair=True)):
-                self.suspects.add(stretch)
+        """Compare the copy with the hashes from the base up to a checkpoint, and repair it. Return whether it matches."""
+        for file_range in checkpoint.stretches(self._context.core.log.base.end):
+            is_restored = yield from self._restore(file_range, is_repair=True)
+            if not is_restored:
+                self.suspects.add(file_range)
                 return False
         return True
 
     def scrub(self) -> Job[None]:
-        """Compare the copy with the hashes of the base, a block a second."""
-        base, unpaid = self._place.journal.checkpoints.base, 0
-        for stretch in () if base is None else base.checkpoint.stretches():
-            content = hashlib.sha256()
-            for offset, size in blocks(stretch.start, stretch.end):
-                content.update(self._place.file.read(offset, size))
-                unpaid += size
-                if unpaid >= BLOCK:
-                    unpaid = 0
-                    yield from self._place.rest(SECOND)
-            if content.digest() != stretch.sha256:
-                self.suspects.add(stretch)
-        yield from self._place.rest(SECOND)
+        """Compare the copy with the hashes of the base, at one chunk per second."""
+        base = self._context.journal.checkpoints.base
+        file_ranges = () if base is None else base.checkpoint.stretches()
+        bytes_since_sleep = 0
+        for file_range in file_ranges:
+            hasher = hashlib.sha256()
+            for offset, size in blocks(file_range.start, file_range.end):
+                hasher.update(self._context.file.read(offset, size))
+                bytes_since_sleep += size
+                if bytes_since_sleep >= BLOCK:
+                    bytes_since_sleep = 0
+                    yield from self._context.rest(SECOND)
+            if hasher.digest() != file_range.sha256:
+                self.suspects.add(file_range)
+        yield from self._context.rest(SECOND)
 
     def _catch_up(self) -> Job[None]:
-        place, core = self._place, self._place.core
+        """Download a peer's newest checkpoint, fill the copy up to it, and report it to the core."""
+        context = self._context
+        core = context.core
         for source in self._sources():
-            self.draft = draft = yield from self._download_checkpoint(source)
+            draft = yield from self._download_checkpoint(source)
+            self.draft = draft
             if draft is not None:
-                self._supplier = source
+                self._last_source = source
                 break
         else:
             return
-        durable = min(max(core.log.round(core.upto.synced).end, self._filled), place.file.size())
-        checked = min(durable, max(core.log.base.end, self._filled))  # the rounds after it are about to be deleted (rule 105)
-        for stretch in draft.checkpoint.stretches(checked):
-            if stretch.end > durable:
-                self._unsynced.add(stretch)
-            if not (yield from self._restore(stretch, is_repair=stretch.end <= durable)):
-                yield from place.rest(SECOND)
+        synced_end = core.log.round(core.upto.synced).end
+        durable_end = min(max(synced_end, self._filled_end), context.file.size())
+        # Check the copy from the base on: the rounds that could repair that part are about to be deleted (invariant 105).
+        checked_end = min(durable_end, max(core.log.base.end, self._filled_end))
+        for file_range in draft.checkpoint.stretches(checked_end):
+            if file_range.end > durable_end:
+                self._unsynced.add(file_range)
+            is_restored = yield from self._restore(file_range, is_repair=file_range.end <= durable_end)
+            if not is_restored:
+                yield from context.rest(SECOND)
                 return
-            self._filled = stretch.end
-        place.report(Fetched(draft.checkpoint, place.journal.sessions_of(draft), source))
+            self._filled_end = file_range.end
+        context.report(Fetched(draft.checkpoint, context.journal.sessions_of(draft), source))
 
     def _download_checkpoint(self, source: NodeId) -> Job[CheckpointFile | None]:
         offer = yield from self._transfers.offer_of(source)
@@ -94,74 +107,84 @@ class Fetcher:
             return None
         return (yield from self._transfers.download_checkpoint(source, offer.checkpoint, offer.total, FETCHED))
 
-    def _restore(self, stretch: Stretch, *, is_repair: bool) -> Job[bool]:
-        """Make a stretch of the copy right and durable; False if no node has it, or an earlier one is missing."""
-        file = self._place.file
-        if file.size() < stretch.start:
+    def _restore(self, file_range: Stretch, *, is_repair: bool) -> Job[bool]:
+        """Make a range of the copy correct and durable. Return False if no node has it or the copy ends before it."""
+        file = self._context.file
+        if file.size() < file_range.start:
             return False
-        data = yield from self._read(stretch)
-        damage = Damage(FILE, stretch.start, stretch.end)
-        if data is not None and stretch not in self._unsynced:
-            if damage.key in self._place.core.damage:  # somebody has put the right bytes back
-                self._place.report(DamageRepaired(damage))
+        data = yield from self._read_own_copy(file_range)
+        damage = Damage(FILE, file_range.start, file_range.end)
+        if data is not None and file_range not in self._unsynced:
+            if damage.key in self._context.core.damage:  # the correct bytes were restored from outside
+                self._context.report(DamageRepaired(damage))
             return True
         if is_repair:
-            self._place.report(DamageFound(damage))
-        data = data or (yield from self._render(stretch)) or (yield from self._download_stretch(stretch))
+            self._context.report(DamageFound(damage))
+        if not data:
+            data = yield from self._render_from_journal(file_range)
+        if not data:
+            data = yield from self._download_range(file_range)
         if data is None:
             return False
-        self._unsynced.add(stretch)
+        self._unsynced.add(file_range)
         for offset, size in blocks(0, len(data), 4 * BLOCK):
-            if not file.write_durably(stretch.start + offset, bytes(memoryview(data)[offset : offset + size])):
+            chunk = bytes(memoryview(data)[offset : offset + size])
+            if not file.write_durably(file_range.start + offset, chunk):
                 return False
             yield Pause.BUSY
-        self._unsynced.remove(stretch)
+        self._unsynced.remove(file_range)
         if is_repair:
-            self._place.trace({"event": "repair", "start": stretch.start, "end": stretch.end, "changed": len(data)})
-            self._place.report(DamageRepaired(damage))
+            self._context.trace({"event": "repair", "start": file_range.start, "end": file_range.end, "changed": len(data)})
+            self._context.report(DamageRepaired(damage))
         return True
 
-    def _read(self, stretch: Stretch) -> Job[bytearray | None]:
-        """A stretch from this node's own copy, if it is right there."""
-        if self._place.file.size() < stretch.end:
+    def _read_own_copy(self, file_range: Stretch) -> Job[bytearray | None]:
+        """Return a range from this node's own copy, or None if it is incomplete or does not match its hash."""
+        if self._context.file.size() < file_range.end:
             return None
         data = bytearray()
-        for offset, size in blocks(stretch.start, stretch.end):
-            data += self._place.file.read(offset, size)
+        for offset, size in blocks(file_range.start, file_range.end):
+            data += self._context.file.read(offset, size)
             yield Pause.BUSY
-        return data if (yield from _matches(stretch, data)) else None
+        is_correct = yield from _matches_hash(file_range, data)
+        return data if is_correct else None
 
-    def _render(self, stretch: Stretch) -> Job[bytearray | None]:
-        """Return a stretch as this node's journal has it, or None if the journal lacks some of it."""
-        log = self._place.core.log
-        if stretch.start < log.base.end or stretch.last > log.decided:
+    def _render_from_journal(self, file_range: Stretch) -> Job[bytearray | None]:
+        """Return a range rendered from this node's journal, or None if the journal lacks some of it."""
+        log = self._context.core.log
+        if file_range.start < log.base.end or file_range.last > log.decided:
             return None
         data = bytearray()
-        index = log.find_offset(stretch.start)
-        while index < stretch.last:
-            rounds = log.batch_if_sound(index + 1, BLOCK // 16)[: stretch.last - index]
+        index = log.find_offset(file_range.start)
+        while index < file_range.last:
+            rounds = log.batch_if_sound(index + 1, BLOCK // 16)[: file_range.last - index]
             if not rounds:
                 return None
             data += b"".join(map(rendered, rounds))
             index = rounds[-1].index
             yield Pause.BUSY
-        return data if (yield from _matches(stretch, data)) else None
+        is_correct = yield from _matches_hash(file_range, data)
+        return data if is_correct else None
 
-    def _download_stretch(self, stretch: Stretch) -> Job[bytearray | None]:
+    def _download_range(self, file_range: Stretch) -> Job[bytearray | None]:
         for source in self._sources():
-            data = yield from self._transfers.download(source, THE_FILE, stretch.start, stretch.end)
-            if data is not None and (yield from _matches(stretch, data)):
-                self._supplier = source
+            data = yield from self._transfers.download(source, THE_FILE, file_range.start, file_range.end)
+            if data is None:
+                continue
+            is_correct = yield from _matches_hash(file_range, data)
+            if is_correct:
+                self._last_source = source
                 return data
         return None
 
     def _sources(self) -> list[NodeId]:
-        return sorted(self._transfers.sources(), key=lambda source: source != self._supplier)
+        """Return the peers to ask, starting with the one that delivered last."""
+        return sorted(self._transfers.sources(), key=lambda source: source != self._last_source)
 
 
-def _matches(stretch: Stretch, data: bytearray) -> Job[bool]:
-    content = hashlib.sha256()
+def _matches_hash(file_range: Stretch, data: bytearray) -> Job[bool]:
+    hasher = hashlib.sha256()
     for offset, size in blocks(0, len(data), 4 * BLOCK):
-        content.update(memoryview(data)[offset : offset + size])
+        hasher.update(memoryview(data)[offset : offset + size])
         yield Pause.BUSY
-    return content.digest() == stretch.sha256
+    return hasher.digest() == file_range.sha256

@@ -1,4 +1,4 @@
-"""What all chores have in common: each is a generator that yields after a few milliseconds of work."""
+"""What all background tasks share. A task is a generator that yields after every few milliseconds of work."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ BLOCK = 1024 * 1024  # bytes that are hashed or written at a time
 
 
 class Pause(Enum):
-    """Why a chore yields. It holds no open file when it does, so it can be dropped there."""
+    """What a task yields. It has no file open at that point, so it can safely be discarded there."""
 
-    BUSY = "it can go on at once"
-    IDLE = "it waits for rounds, for a reply, or for some time"
+    BUSY = "can continue immediately"
+    IDLE = "waits for rounds, a reply or a timer"
 
 
 Result = TypeVar("Result")
@@ -30,7 +30,7 @@ Job = Generator[Pause, None, Result]
 
 @dataclass(frozen=True)
 class Workplace:
-    """What chores work with. They only read `core`, and change it by the inputs that they `report`."""
+    """What background tasks have access to. They never modify `core` directly, but `report` inputs to it."""
 
     core: CoreState
     journal: Journal
@@ -45,12 +45,12 @@ class Workplace:
         self.report(DamageRepaired(damage))
 
     def rest(self, ticks: int) -> Job[None]:
-        """Do nothing for a while."""
-        until = self.core.now + ticks
-        while self.core.now < until:
+        """Yield until `ticks` have passed."""
+        deadline = self.core.now + ticks
+        while self.core.now < deadline:
             yield Pause.IDLE
 
 
 def blocks(start: int, end: int, size: int = BLOCK) -> Iterator[tuple[int, int]]:
-    """Offset and length of each part of the bytes [start, end)."""
+    """Split the bytes [start, end) into chunks of at most `size`. Yield the offset and length of each."""
     return ((offset, min(size, end - offset)) for offset in range(start, end, size))

@@ -1,4 +1,4 @@
-"""Reads the whole journal slowly, and replaces damaged rounds with a peer's while the node keeps voting (rule 102).
+"""Scrubs the journal in the background, and replaces damaged rounds with a peer's while the node keeps voting (invariant 102).
 
 Only decided rounds are replaced, and only by rounds that lead to a digest which this node still has. So a repair cannot change
 the log, whatever a peer sends.
@@ -16,15 +16,15 @@ from node_runtime.disk.index import Resume
 from node_runtime.disk.patches import PATCH_HEADER, Patch
 from node_runtime.protocol.messages import Digest, Round
 
-SCRUB_BYTES = 256 * 1024  # that are checked at a time
-SCRUB_PAUSE = SECOND // 5  # after each such part
-PASS_PAUSE = 5 * SECOND  # after the last one
-_HEADERS_AT_ONCE = 64
+SCRUB_BYTES = 256 * 1024  # checked at a time
+SCRUB_PAUSE = SECOND // 5  # ticks after each SCRUB_BYTES
+PASS_PAUSE = 5 * SECOND  # ticks between two passes
+_HEADERS_PER_STEP = 64
 _FRAME_BYTES = 64 * 1024
 
 
 class Gap(NamedTuple):
-    """Decided rounds that cannot be read, and the place where the segments are sound again."""
+    """Decided rounds that cannot be read, and the position where the segments are intact again."""
 
     first: int
     last: int
@@ -34,37 +34,40 @@ class Gap(NamedTuple):
 class JournalRepair:
     """Finds and repairs damage in the journal's segments."""
 
-    def __init__(self, place: Workplace, transfers: Transfers) -> None:
-        self._place = place
-        self._journal = place.journal
+    def __init__(self, context: Workplace, transfers: Transfers) -> None:
+        self._context = context
+        self._journal = context.journal
         self._transfers = transfers
         self._reported: dict[int, Damage] = {}  # by first round
 
     def scrub(self) -> Job[None]:
-        """Check all of the journal once. Rounds that cannot be read become its `suspects`."""
-        place = self._place
-        yield from place.rest(SECOND)
+        """Check the whole journal once. Rounds that cannot be read are queued for repair."""
+        context = self._context
+        yield from context.rest(SECOND)
         yield from self._scrub_metadata()
         index = 1
         end = self._journal.last_index  # so that a pass ends even if the journal grows faster than it is read
-        while (index := max(index, place.core.log.base.index + 1)) <= min(end, self._journal.last_index):
+        while True:
+            index = max(index, context.core.log.base.index + 1)  # the log may have been compacted during a sleep
+            if index > min(end, self._journal.last_index):
+                break
             reached = self._journal.check_rounds(index, SCRUB_BYTES)
-            if reached < index and not self._is_sound(index):
+            if reached < index and not self._is_intact(index):
                 gap = self._find_gap(index)
                 reached = index if gap is None else gap.last
             index = max(reached, index) + 1
             if index <= end:
-                yield from place.rest(SCRUB_PAUSE)
-        yield from place.rest(PASS_PAUSE - SECOND)
+                yield from context.rest(SCRUB_PAUSE)
+        yield from context.rest(PASS_PAUSE - SECOND)
 
     def repair(self) -> Job[None]:
-        """Try once to repair everything that is suspected."""
-        suspects = self._journal.suspects
-        for index in sorted(suspects):
-            if index not in suspects:
+        """Try once to repair each round that could not be read."""
+        unreadable = self._journal.suspects
+        for index in sorted(unreadable):
+            if index not in unreadable:
                 continue
-            if self._is_sound(index):
-                suspects.remove(index)
+            if self._is_intact(index):
+                unreadable.remove(index)
                 self._report_repaired(index)
                 continue
             gap = self._find_gap(index)
@@ -72,42 +75,44 @@ class JournalRepair:
                 yield from self._repair_gap(gap)
 
     def _scrub_metadata(self) -> Job[None]:
-        """Rewrite what the node knows without reading it: term and vote, the watermark, and the headers of segments."""
+        """Repair what the node can rewrite from memory: term and vote, the watermark, and segment headers."""
         was_damaged = self._journal.restore_state()
         for count, segment in enumerate(self._journal.segment_numbers, 1):
             was_damaged |= self._journal.restore_header(segment)
-            if count % _HEADERS_AT_ONCE == 0:
+            if count % _HEADERS_PER_STEP == 0:
                 yield Pause.IDLE
         if was_damaged:
-            self._place.report_repair(Damage(JOURNAL, 0, 0))
+            self._context.report_repair(Damage(JOURNAL, 0, 0))
 
     def _repair_gap(self, gap: Gap) -> Job[None]:
-        suspects = self._journal.suspects
-        suspects -= {index for index in suspects if gap.first < index <= gap.last and index not in self._reported}
-        suspects.add(gap.first)
+        """Report a gap as one damaged region, represented by its first round, and try to patch it."""
+        unreadable = self._journal.suspects
+        unreadable -= {index for index in unreadable if gap.first < index <= gap.last and index not in self._reported}
+        unreadable.add(gap.first)
         self._reported[gap.first] = Damage(JOURNAL, gap.first, gap.last)
-        self._place.report(DamageFound(self._reported[gap.first]))
-        if (yield from self._write_patch(gap)):
-            suspects.discard(gap.first)
+        self._context.report(DamageFound(self._reported[gap.first]))
+        is_patched = yield from self._write_patch(gap)
+        if is_patched:
+            unreadable.discard(gap.first)
             self._report_repaired(gap.first)
 
     def _report_repaired(self, first: int) -> None:
         if first in self._reported:
-            self._place.report(DamageRepaired(self._reported.pop(first)))
+            self._context.report(DamageRepaired(self._reported.pop(first)))
 
-    def _is_sound(self, index: int) -> bool:
-        """Whether a round can be read, or is no longer part of the log."""
-        is_kept = self._place.core.log.base.index < index <= self._journal.last_index
+    def _is_intact(self, index: int) -> bool:
+        """Return whether a round can be read, or is no longer part of the log."""
+        is_kept = self._context.core.log.base.index < index <= self._journal.last_index
         return not is_kept or self._journal.is_readable(index)
 
     def _find_gap(self, index: int) -> Gap | None:
         """Return the gap around an unreadable round, or None while undecided rounds are part of it."""
-        first = self._find_start(index)
+        first = self._find_gap_start(index)
         last = index
-        for patch in self._journal.patches.holding(first):  # it is damaged itself, and is replaced as a whole
-            first = min(first, max(patch.after, self._place.core.log.base.index) + 1)
+        for patch in self._journal.patches.holding(first):  # the patch itself is damaged, so replace all of it
+            first = min(first, max(patch.after, self._context.core.log.base.index) + 1)
             last = max(last, patch.last)
-        decided = min(self._place.core.log.decided, self._journal.last_index)
+        decided = min(self._context.core.log.decided, self._journal.last_index)
         step = 1
         while last <= decided:
             resume = self._journal.position_of(last + 1)
@@ -119,23 +124,26 @@ class JournalRepair:
             step *= 2
         return None
 
-    def _find_start(self, index: int) -> int:
-        """Return an unreadable round, at or before `index`, that follows a sound one."""
+    def _find_gap_start(self, index: int) -> int:
+        """Return an unreadable round, at or before `index`, that follows a readable one.
+
+        This searches backwards in doubling steps, and then bisects.
+        """
         step = 1
-        while not self._is_sound(index - step):
+        while not self._is_intact(index - step):
             index -= step
             step *= 2
-        sound = index - step
-        while index - sound > 1:
-            middle = (sound + index) // 2
-            if self._is_sound(middle):
-                sound = middle
+        intact = index - step
+        while index - intact > 1:
+            middle = (intact + index) // 2
+            if self._is_intact(middle):
+                intact = middle
             else:
                 index = middle
         return index
 
     def _write_patch(self, gap: Gap) -> Job[bool]:
-        """Fetch the rounds of a gap and publish them as a patch. Returns whether that has succeeded."""
+        """Fetch the rounds of a gap and publish them as a patch. Return whether that succeeded."""
         expected = self._digest_of(gap.last)
         if expected is None:
             return False
@@ -144,7 +152,8 @@ class JournalRepair:
         previous: Round | None = None
         while previous is None or previous.index < gap.last:
             first = gap.first if previous is None else previous.index + 1
-            rounds = (yield from self._fetch(first))[: gap.last - first + 1]
+            fetched = yield from self._fetch_rounds(first)
+            rounds = fetched[: gap.last - first + 1]
             if not _is_chain(previous, rounds):
                 return False
             offset = self._journal.patches.write_draft(offset, rounds)
@@ -158,15 +167,15 @@ class JournalRepair:
 
     def _digest_of(self, index: int) -> Digest | None:
         """Return the digest of a decided round that cannot be read: the next round names it as its parent."""
-        log = self._place.core.log
+        log = self._context.core.log
         if index == log.last.index:
             return log.last.digest
         following = log.round_if_sound(index + 1)
         return None if following is None else following.parent
 
-    def _fetch(self, first: int) -> Job[Sequence[Round]]:
-        """Return decided rounds from `first` on, from memory or from the first peer that has them; empty if nobody has."""
-        log = self._place.core.log
+    def _fetch_rounds(self, first: int) -> Job[Sequence[Round]]:
+        """Return decided rounds from `first` on, from memory or from the first peer that has them; empty if none does."""
+        log = self._context.core.log
         if log.is_in_memory(first):
             return log.batch(first, _FRAME_BYTES)
         for source in self._transfers.sources():
@@ -177,7 +186,7 @@ class JournalRepair:
 
 
 def _is_chain(previous: Round | None, rounds: Sequence[Round]) -> bool:
-    """Whether there are rounds, and each one names the one before it as its parent."""
+    """Return whether there are rounds, and each names the previous one as its parent."""
     for round_ in rounds:
         if previous is not None and round_.parent != previous.digest:
             return False

@@ -1,7 +1,8 @@
-"""Compares a repeated message with the file, when the journal no longer has its round (rule 98).
+"""Compares a repeated message with the file when the journal no longer has its round (invariant 98).
 
-A block names its session but not its number. The checkpoint knows the session's last number and in which stretch that message
-stands, so counting the session's blocks backwards from there finds any other. Only stretches that match their hash count.
+A block names its session but not its sequence number. The checkpoint has the session's last number and the range of the file
+that contains that message, so any earlier message is found by counting the session's blocks backwards from there. A range is
+used only if it matches its hash.
 """
 
 from __future__ import annotations
@@ -22,107 +23,117 @@ from node_runtime.protocol.block_parser import NATIVE_BLOCK_START
 from node_runtime.protocol.blocks import is_same
 from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 
-_LONGEST_START = 128
-_READ = 256 * 1024
-_REPAIR_WAIT = 2 * SECOND  # how long a client waits for the repair of a damaged stretch
+_MAX_BLOCK_START_BYTES = 128  # no match of NATIVE_BLOCK_START is longer
+_READ_BYTES = 256 * 1024
+_REPAIR_WAIT = 2 * SECOND  # how long a client waits for the repair of a damaged range
 
 
 @dataclass
 class _Cursor:
-    """How far back a search has come: the session's last message up to the end of stretch `number` has the number `seq`."""
+    """The progress of a search, which runs backwards: up to the end of range `range_index`, the session has reached `seq`."""
 
     checkpoint: Checkpoint
-    number: int
+    range_index: int
     seq: int
-    unmatched: set[int]
+    unmatched: set[int]  # sequence numbers whose text has not been confirmed
     damaged_since: int | None = None
 
     @property
-    def stretch(self) -> Stretch:
-        return self.checkpoint.stretch(self.number)
+    def file_range(self) -> Stretch:
+        return self.checkpoint.stretch(self.range_index)
 
 
 class Lookups:
-    """The searches that the core could not finish in the log. Those that need the same stretch share one reading of it."""
+    """The searches that the core could not finish in the log. Searches that need the same range share one read of it."""
 
-    def __init__(self, place: Workplace, suspect: Callable[[int, int], None]) -> None:
-        self._place = place
-        self._suspect = suspect
+    def __init__(self, context: Workplace, mark_suspect: Callable[[int, int], None]) -> None:
+        self._context = context
+        self._mark_suspect = mark_suspect
         self._cursors: dict[Search, _Cursor] = {}
 
     def begin(self, search: Search) -> None:
-        """Look for all messages that the search has not found."""
+        """Start looking in the file for the messages that the search has not found in the log."""
         start = NATIVE_BLOCK_START.match(search.messages[0].block)
-        if start is None or start[1] != search.session.encode():  # the text protocol: nobody else knows the session's name
-            self._place.report(LookedUp(search, frozenset()))
+        if start is None or start[1] != search.session.encode():  # the text protocol, whose session names no other client knows
+            self._context.report(LookedUp(search, frozenset()))
             return
-        files = self._place.journal.checkpoints
+        files = self._context.journal.checkpoints
         base = files.base
         assert base is not None
-        if (CHECKPOINT, base.round.index) in self._place.core.damage:
-            self._place.report(LookedUp(search, frozenset(), is_unreadable=True))
+        if (CHECKPOINT, base.round.index) in self._context.core.damage:
+            self._context.report(LookedUp(search, frozenset(), is_unreadable=True))
             return
-        entries, checkpoint = base.sessions[::ENTRY_BYTES], base.checkpoint
-        at = bisect_left(entries, entry_key(search.session), key=lambda offset: files.read(base, offset, ENTRY_BYTES))
-        seq, index = mark_of(files.read(base, entries[at], ENTRY_BYTES))
-        number = bisect_left(range(checkpoint.stretch_count), index, key=lambda number: checkpoint.stretch(number).last)
-        self._cursors[search] = _Cursor(checkpoint, number, seq, set(range(search.first, search.wanted + 1)))
+
+        def read_entry(offset: int) -> bytes:
+            return files.read(base, offset, ENTRY_BYTES)
+
+        # Find the session's entry in the checkpoint, and then the range of the file that has its last round.
+        entry_offsets = base.sessions[::ENTRY_BYTES]
+        position = bisect_left(entry_offsets, entry_key(search.session), key=read_entry)
+        last_seq, last_round = mark_of(read_entry(entry_offsets[position]))
+        checkpoint = base.checkpoint
+        range_index = bisect_left(range(checkpoint.stretch_count), last_round, key=lambda index: checkpoint.stretch(index).last)
+        unmatched = set(range(search.first, search.wanted + 1))
+        self._cursors[search] = _Cursor(checkpoint, range_index, last_seq, unmatched)
 
     def look_up(self) -> Job[None]:
-        """Read the newest stretch that somebody needs, so that a search far back delays no other."""
+        """Search the newest range that any search needs, so that a search far back delays no other."""
         while not self._cursors:
             yield Pause.IDLE
-        stretch = max(cursor.stretch for cursor in self._cursors.values())
-        searches = [search for search, cursor in self._cursors.items() if cursor.stretch == stretch]
+        file_range = max(cursor.file_range for cursor in self._cursors.values())
+        searches = [search for search, cursor in self._cursors.items() if cursor.file_range == file_range]
         try:
-            yield from self._look_into(stretch, searches)
+            yield from self._search_range(file_range, searches)
         except FileDiskError:
             self._give_up(list(self._cursors))
             raise
 
-    def _look_into(self, stretch: Stretch, searches: list[Search]) -> Job[None]:
-        offsets = yield from self._find_blocks(stretch, [search.session for search in searches])
+    def _search_range(self, file_range: Stretch, searches: list[Search]) -> Job[None]:
+        offsets = yield from self._find_blocks(file_range, [search.session for search in searches])
         if offsets is None:
-            self._suspect(stretch.start, stretch.end)
-            self._give_up([search for search in searches if self._has_waited_enough(self._cursors[search])])
-            yield from self._place.rest(SECOND)
+            self._mark_suspect(file_range.start, file_range.end)
+            self._give_up([search for search in searches if self._has_timed_out(self._cursors[search])])
+            yield from self._context.rest(SECOND)
             return
         for search in searches:
             self._compare(search, offsets[search.session.encode()])
             yield Pause.BUSY
 
-    def _has_waited_enough(self, cursor: _Cursor) -> bool:
-        now = self._place.core.now
+    def _has_timed_out(self, cursor: _Cursor) -> bool:
+        now = self._context.core.now
         if cursor.damaged_since is None:
             cursor.damaged_since = now
         return now - cursor.damaged_since >= _REPAIR_WAIT
 
     def _give_up(self, searches: list[Search]) -> None:
-        """End searches that need a part of the file which cannot be read, so that their clients get an answer (rule 106)."""
+        """End searches that need an unreadable part of the file, so that their clients get an answer (invariant 106)."""
         for search in searches:
             del self._cursors[search]
-            self._place.report(LookedUp(search, frozenset(), is_unreadable=True))
+            self._context.report(LookedUp(search, frozenset(), is_unreadable=True))
 
-    def _find_blocks(self, stretch: Stretch, sessions: Iterable[str]) -> Job[dict[bytes, array[int]] | None]:
-        """Where the blocks of these sessions start; None if the stretch is damaged."""
-        offsets, content = {session.encode(): array("Q") for session in sessions}, hashlib.sha256()
-        for offset, size in blocks(stretch.start, stretch.end, _READ):
-            data = self._place.file.read(offset, size + _LONGEST_START)
-            content.update(data[:size])
+    def _find_blocks(self, file_range: Stretch, sessions: Iterable[str]) -> Job[dict[bytes, array[int]] | None]:
+        """Return the offsets of these sessions' blocks in a range, or None if the range is damaged."""
+        offsets = {session.encode(): array("Q") for session in sessions}
+        hasher = hashlib.sha256()
+        for offset, size in blocks(file_range.start, file_range.end, _READ_BYTES):
+            data = self._context.file.read(offset, size + _MAX_BLOCK_START_BYTES)
+            hasher.update(data[:size])
             for match in NATIVE_BLOCK_START.finditer(data):
                 if match[1] in offsets and match.start() < size:
                     offsets[match[1]].append(offset + match.start())
             yield Pause.BUSY
-        return offsets if content.digest() == stretch.sha256 else None
+        return offsets if hasher.digest() == file_range.sha256 else None
 
     def _compare(self, search: Search, offsets: array[int]) -> None:
+        """Compare a search's messages with the session's blocks at `offsets`, then move on to the previous range."""
         cursor = self._cursors[search]
-        first = cursor.seq - len(offsets) + 1
-        for seq in range(max(first, search.first), min(cursor.seq, search.wanted) + 1):
-            lines = self._place.file.read(offsets[seq - first], MAX_BLOCK).split(b"\n", 2)[:2]
+        first_seq = cursor.seq - len(offsets) + 1
+        for seq in range(max(first_seq, search.first), min(cursor.seq, search.wanted) + 1):
+            lines = self._context.file.read(offsets[seq - first_seq], MAX_BLOCK).split(b"\n", 2)[:2]
             if is_same(search.messages[seq - search.first].block, b"\n".join([*lines, b""])):
                 cursor.unmatched.discard(seq)
-        cursor.number, cursor.seq = cursor.number - 1, first - 1
-        if cursor.seq < search.first or cursor.number < 0:
+        cursor.range_index -= 1
+        cursor.seq = first_seq - 1
+        if cursor.seq < search.first or cursor.range_index < 0:
             del self._cursors[search]
-            self._place.report(LookedUp(search, frozenset(cursor.unmatched)))
+            self._context.report(LookedUp(search, frozenset(cursor.unmatched)))

@@ -1,6 +1,6 @@
-"""Makes each checkpoint from the one before and the decided rounds since, never from the node's memory (rules 90 and 91).
+"""Creates each checkpoint from the previous one and the decided rounds since, not from the core's state (invariants 90, 91).
 
-So nothing undecided gets into it, the core need not stand still, and a log that an older version began needs no other code.
+So a checkpoint contains nothing undecided, the core never has to pause, and logs from older versions need no special case.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.messages import Round
 
-_READ = 64 * 1024  # bytes of old rounds that are read at a time
-_AT_ONCE = 2048  # sessions that are packed at a time, and buckets that are merged
-RESTART_ROUNDS = 4096  # from one restart point to the next; replaying them takes about a quarter of a second
+_READ_BYTES = 64 * 1024  # bytes of old rounds that are read at a time
+_BATCH_SIZE = 2048  # sessions that are packed at a time, and buckets that are merged
+RESTART_ROUNDS = 4096  # between two restart points; replaying them takes about a quarter of a second
 _MIN_RESTART_ROUNDS = 8
 
 
@@ -29,168 +29,183 @@ class _DamagedCheckpointError(Exception):
 
 
 class Difference:
-    """What the rounds since a checkpoint add to it, up to the first that reaches a multiple of `every` bytes of the file."""
+    """The changes since a checkpoint. It collects rounds until the file reaches the next multiple of `interval_bytes`."""
 
-    def __init__(self, before: Checkpoint, every: int) -> None:
-        self.last = before.round
-        self.goal = (before.round.end // every + 1) * every
+    def __init__(self, previous: Checkpoint, every: int) -> None:
+        self.last = previous.round
+        self.goal = (previous.round.end // every + 1) * every
         self.sessions = IdleSessions()
-        self._before = before
-        self._unpacked: dict[str, tuple[int, int]] = {}  # last number, round
-        self._changes: list[Round] = []
-        self._content = hashlib.sha256()
+        self._previous = previous
+        self._pending_sessions: dict[str, tuple[int, int]] = {}  # last sequence number and round, by session
+        self._member_changes: list[Round] = []  # rounds that change the members
+        self._hasher = hashlib.sha256()
 
     def add(self, rounds: Iterable[Round], upto: int) -> None:
-        """Take the next rounds, up to round `upto` or to the goal."""
-        unpacked, content = self._unpacked, self._content
+        """Add the next rounds. Stop after round `upto`, or at the target offset."""
+        pending = self._pending_sessions
+        hasher = self._hasher
         for round_ in rounds:
             if round_.index > upto or self.last.end >= self.goal:
                 break
             self.last = round_
-            unpacked.update(zip(round_.sessions.names, zip(round_.sessions.lasts(), repeat(round_.index)), strict=True))
+            # `zip` instead of a loop, for speed: this handles every session of every round.
+            positions = zip(round_.sessions.lasts(), repeat(round_.index))
+            pending.update(zip(round_.sessions.names, positions, strict=True))
             if round_.size:
-                content.update(memoryview(round_.encoded)[round_.body :])
-                content.update(SEPARATOR)
+                hasher.update(memoryview(round_.encoded)[round_.body :])
+                hasher.update(SEPARATOR)
             elif round_.members:
-                self._changes.append(round_)
-        if len(unpacked) > _AT_ONCE or self.last.end >= self.goal:
+                self._member_changes.append(round_)
+        if len(pending) > _BATCH_SIZE or self.last.end >= self.goal:
             self.pack()
 
     def pack(self) -> None:
-        """Bring `sessions` up to date."""
-        for session, mark in self._unpacked.items():
-            self.sessions.store(session, *mark)
-        self._unpacked.clear()
+        """Move the pending session positions into `sessions`, which stores them compactly."""
+        for session, (last_seq, round_index) in self._pending_sessions.items():
+            self.sessions.store(session, last_seq, round_index)
+        self._pending_sessions.clear()
 
     def checkpoint(self) -> Checkpoint:
-        """The head of a checkpoint of the last round that was added."""
-        return self._before.followed_by(self.last, self._changes, self._content.digest())
+        """Return the checkpoint, without its sessions, for the last round that was added."""
+        return self._previous.followed_by(self.last, self._member_changes, self._hasher.digest())
 
 
-def make_checkpoint(place: Workplace) -> Job[None]:
-    """Follow the log up to the next checkpoint, and write it. On the way, write restart points."""
-    before = place.journal.checkpoints.newest
-    difference = Difference(_head_of(before), place.core.compaction.every)
-    while difference.last.end < difference.goal:
-        yield from _follow(place, difference, _restart_distance(place, before))
-        yield from _make_restart_point(place, difference, before)
-    draft = yield from _write_merged(place, difference.checkpoint(), difference, before, MADE)
-    while draft is None or not place.journal.add_checkpoint(draft):  # the damage has been reported
-        yield from place.rest(SECOND)
-        draft = draft or (yield from _write_merged(place, difference.checkpoint(), difference, before, MADE))
-    report_checkpoint(place, draft)
+def make_checkpoint(context: Workplace) -> Job[None]:
+    """Follow the log until the next checkpoint is due, and write it. Write restart points in between."""
+    previous = context.journal.checkpoints.newest
+    delta = Difference(_checkpoint_or_origin(previous), context.core.compaction.every)
+    while delta.last.end < delta.goal:
+        yield from _follow_log(context, delta, _restart_distance(context, previous))
+        yield from _create_restart_point(context, delta, previous)
+    draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
+    while draft is None or not context.journal.add_checkpoint(draft):  # wait until the reported damage is repaired
+        yield from context.rest(SECOND)
+        if draft is None:
+            draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
+    report_checkpoint(context, draft)
     yield Pause.BUSY
 
 
-def report_checkpoint(place: Workplace, file: CheckpointFile) -> None:
-    """Tell the core and the vote log of a new checkpoint."""
-    place.report(Checkpointed(place.journal.checkpoints.last_two))
-    place.trace({"event": "checkpoint", "last": file.round.index, "position": file.round.end, "digest": file.seal.hex()[:16]})
+def report_checkpoint(context: Workplace, file: CheckpointFile) -> None:
+    """Report a new checkpoint to the core and in the vote log."""
+    context.report(Checkpointed(context.journal.checkpoints.last_two))
+    context.trace({"event": "checkpoint", "last": file.round.index, "position": file.round.end, "digest": file.seal.hex()[:16]})
 
 
-def remake_checkpoint(place: Workplace, damaged: CheckpointFile) -> Job[CheckpointFile | None]:
-    """Compute the sessions of a damaged checkpoint again, from an older one and the journal. Returns a draft, or None."""
-    log = place.core.log
+def remake_checkpoint(context: Workplace, damaged: CheckpointFile) -> Job[CheckpointFile | None]:
+    """Recompute a damaged checkpoint from an older one and the journal. Return the draft, or None if that fails."""
+    log = context.core.log
     index = damaged.round.index
-    older = [file for file in place.journal.checkpoints.files.values() if log.base.index <= file.round.index < index]
-    sound = [file for file in older if (CHECKPOINT, file.round.index) not in place.core.damage]
-    before = max(sound, key=lambda file: file.round.index, default=None)
-    if before is None and log.base.index:
+    older = [file for file in context.journal.checkpoints.files.values() if log.base.index <= file.round.index < index]
+    intact = [file for file in older if (CHECKPOINT, file.round.index) not in context.core.damage]
+    previous = max(intact, key=lambda file: file.round.index, default=None)
+    if previous is None and log.base.index:
         return None
-    difference = Difference(_head_of(before), damaged.round.end + 1)  # its goal lies beyond that round
-    while difference.last.index < index:
-        rounds = log.batch_if_sound(difference.last.index + 1, _READ)
+    delta = Difference(_checkpoint_or_origin(previous), damaged.round.end + 1)  # so that its target lies after that round
+    while delta.last.index < index:
+        rounds = log.batch_if_sound(delta.last.index + 1, _READ_BYTES)
         if not rounds:
             return None
-        difference.add(rounds, index)
+        delta.add(rounds, index)
         yield Pause.BUSY
-    return (yield from _write_merged(place, damaged.checkpoint, difference, before, REMADE))
+    return (yield from _write_merged(context, damaged.checkpoint, delta, previous, REMADE))
 
 
-def _head_of(file: CheckpointFile | None) -> Checkpoint:
+def _checkpoint_or_origin(file: CheckpointFile | None) -> Checkpoint:
     return Checkpoint(ORIGIN, (), b"") if file is None else file.checkpoint
 
 
-def _restart_distance(place: Workplace, before: CheckpointFile | None) -> int:
+def _restart_distance(context: Workplace, previous: CheckpointFile | None) -> int:
     """Return the number of rounds between two restart points. Each writes all sessions, so many sessions make them rarer."""
-    distance = min(RESTART_ROUNDS, place.core.compaction.every // RESTART_ROUNDS)
-    return max(_MIN_RESTART_ROUNDS, distance, 0 if before is None else before.size // RESTART_ROUNDS)
+    distance = min(RESTART_ROUNDS, context.core.compaction.every // RESTART_ROUNDS)
+    previous_size = 0 if previous is None else previous.size
+    return max(_MIN_RESTART_ROUNDS, distance, previous_size // RESTART_ROUNDS)
 
 
-def _follow(place: Workplace, difference: Difference, distance: int) -> Job[None]:
-    """Add decided rounds up to the goal, or until there are `distance` more of them and the log is not far ahead."""
-    core, log = place.core, place.core.log
+def _follow_log(context: Workplace, delta: Difference, distance: int) -> Job[None]:
+    """Add decided rounds up to the target offset, or until `distance` more are added and the log is not far ahead."""
+    core = context.core
+    log = core.log
     log_end = log.last.end
-    stop = difference.last.index + distance
-    while difference.last.end < difference.goal:
+    stop = delta.last.index + distance
+    while delta.last.end < delta.goal:
         upto = min(core.upto.answered, core.upto.persisted)
-        if difference.last.index >= max(stop, upto - distance):
+        if delta.last.index >= max(stop, upto - distance):
             return
-        growth, log_end = max(0, log.last.end - log_end), log.last.end
-        if difference.last.index < upto:
-            most = min(_READ + 4 * growth, 8 * BLOCK)  # more than has come since the last time, so that it keeps up
-            rounds = log.batch_if_sound(difference.last.index + 1, most)
-            difference.add(rounds, upto)
+        growth = max(0, log.last.end - log_end)
+        log_end = log.last.end
+        if delta.last.index < upto:
+            max_bytes = min(_READ_BYTES + 4 * growth, 8 * BLOCK)  # read faster than the log grows, to keep up with it
+            rounds = log.batch_if_sound(delta.last.index + 1, max_bytes)
+            delta.add(rounds, upto)
             if not rounds:
-                yield from place.rest(SECOND)
-        yield Pause.BUSY if difference.last.index < upto or difference.last.end >= difference.goal else Pause.IDLE
+                yield from context.rest(SECOND)
+        has_more_work = delta.last.index < upto or delta.last.end >= delta.goal
+        yield Pause.BUSY if has_more_work else Pause.IDLE
 
 
-def _make_restart_point(place: Workplace, difference: Difference, before: CheckpointFile | None) -> Job[None]:
-    """Write a restart point at the last round that was added, unless the next checkpoint is due first (rule 107).
+def _create_restart_point(context: Workplace, delta: Difference, previous: CheckpointFile | None) -> Job[None]:
+    """Write a restart point at the last round that was added, unless the next checkpoint is due first (invariant 107).
 
     It waits until the file is fsynced that far. Otherwise a start after a power failure would have to read the older rounds.
     """
-    core = place.core
-    while core.log.last.end < difference.goal and core.upto.synced < difference.last.index:
+    core = context.core
+    while core.log.last.end < delta.goal and core.upto.synced < delta.last.index:
         yield Pause.IDLE
-    if core.log.last.end < difference.goal:
-        draft = yield from _write_merged(place, difference.checkpoint(), difference, before, MADE)
+    if core.log.last.end < delta.goal:
+        draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
         if draft is not None:
-            place.journal.add_restart_point(draft)
+            context.journal.add_restart_point(draft)
 
 
 def _write_merged(
-    place: Workplace, checkpoint: Checkpoint, difference: Difference, before: CheckpointFile | None, draft: str
+    context: Workplace, checkpoint: Checkpoint, delta: Difference, previous: CheckpointFile | None, draft_name: str
 ) -> Job[CheckpointFile | None]:
-    """Write a draft with the sessions of `before` and the difference. If `before` is damaged, report it and return None."""
-    difference.pack()
-    sessions = difference.sessions.merged_with(() if before is None else _checked_sessions(place, before))
+    """Write a draft with the sessions of `previous` and `delta`. If `previous` is damaged, report it and return None."""
+    delta.pack()
+    previous_sessions = () if previous is None else _read_verified_sessions(context, previous)
+    sessions = delta.sessions.merged_with(previous_sessions)
     try:
-        return (yield from _write(place, checkpoint, sessions, draft))
+        return (yield from _write_draft(context, checkpoint, sessions, draft_name))
     except _DamagedCheckpointError:
-        assert before is not None
-        place.report(DamageFound(Damage(CHECKPOINT, before.round.index, before.round.index)))
+        assert previous is not None
+        context.report(DamageFound(Damage(CHECKPOINT, previous.round.index, previous.round.index)))
         return None
 
 
-def _checked_sessions(place: Workplace, file: CheckpointFile) -> Iterator[bytes]:
-    """The sessions of the checkpoint before. Damage in it must not get a new seal."""
-    files = place.journal.checkpoints
-    content = hashlib.sha256(encode_head(file.checkpoint, files.tag))
+def _read_verified_sessions(context: Workplace, file: CheckpointFile) -> Iterator[bytes]:
+    """Yield the sessions of a checkpoint, and verify its seal, so that damage is not copied into the next one."""
+    files = context.journal.checkpoints
+    hasher = hashlib.sha256(encode_head(file.checkpoint, files.tag))
     for offset, size in blocks(file.sessions.start, file.sessions.stop, SESSIONS_CHUNK):
         entries = files.read_if_possible(file, offset, size)
         if len(entries) < size:
             raise _DamagedCheckpointError
-        content.update(entries)
+        hasher.update(entries)
         yield entries
-    if seal(content) != file.seal:
+    if seal(hasher) != file.seal:
         raise _DamagedCheckpointError
 
 
-def _write(place: Workplace, checkpoint: Checkpoint, sessions: Iterable[bytearray], draft: str) -> Job[CheckpointFile]:
-    files = place.journal.checkpoints
+def _write_draft(
+    context: Workplace, checkpoint: Checkpoint, sessions: Iterable[bytearray], draft_name: str
+) -> Job[CheckpointFile]:
+    """Write a checkpoint to the file `draft_name`, one chunk at a time."""
+    files = context.journal.checkpoints
     head = encode_head(checkpoint, files.tag)
-    content, unwritten, offset = hashlib.sha256(head), bytearray(head), 0
+    hasher = hashlib.sha256(head)
+    unwritten = bytearray(head)
+    offset = 0
     for number, bucket in enumerate(sessions, 1):
-        content.update(bucket)
+        hasher.update(bucket)
         unwritten += bucket
         if len(unwritten) >= BLOCK:
-            files.write_draft(draft, offset, bytes(unwritten))
+            files.write_draft(draft_name, offset, bytes(unwritten))
             offset += len(unwritten)
             unwritten.clear()
-        if not unwritten or number % _AT_ONCE == 0:
+        if not unwritten or number % _BATCH_SIZE == 0:
             yield Pause.BUSY
-    files.write_draft(draft, offset, bytes(unwritten) + seal(content))
+    files.write_draft(draft_name, offset, bytes(unwritten) + seal(hasher))
     yield Pause.BUSY
-    return CheckpointFile(checkpoint, f"{files.directory}/{draft}", range(len(head), offset + len(unwritten)), seal(content))
+    session_bytes = range(len(head), offset + len(unwritten))
+    return CheckpointFile(checkpoint, f"{files.directory}/{draft_name}", session_bytes, seal(hasher))

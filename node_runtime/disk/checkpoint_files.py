@@ -1,11 +1,11 @@
 """The checkpoints in a journal's directory, each named after its round (docs/CHECKPOINTS.md).
 
-`<round>.checkpoint` is the same on every node. `<round>.index` is this node's own: where the journal goes on behind that
-round, and where it has the rounds since the checkpoint before. Renaming a checkpoint to `<round>.base` is the one step that
-makes the log begin there (rule 92); whatever is older may then be deleted in any order.
+`<round>.checkpoint` is identical on every node. `<round>.index` is specific to this node: it stores where a replay resumes
+after that round, and the journal positions of the rounds since the previous checkpoint. Renaming a checkpoint to `<round>.base`
+atomically makes it the start of the log (invariant 92). Older files may then be deleted in any order.
 
-`restart` and `restart.index` have the same formats. They are this node's restart point: a later round from which a start can
-replay. No other node sees it and no checkpoint is made from it, so checkpoints stay the same on all nodes (rule 107).
+`restart` and `restart.index` have the same formats. They are this node's restart point: a later round from which it can replay.
+No other node sees it and no checkpoint is made from it, so checkpoints stay identical on all nodes (invariant 107).
 """
 
 from __future__ import annotations
@@ -22,19 +22,28 @@ from node_runtime.errors import NewerFormatError, PeerProtocolError
 from node_runtime.protocol.checkpoint import HEADER, SEAL_BYTES, Checkpoint, decode_head, head_size, is_newer, seal
 from node_runtime.protocol.messages import Round
 
-CHECKPOINT, BASE, INDEX = "checkpoint", "base", "index"
-MADE, FETCHED, REMADE = "made.tmp", "fetched.tmp", "remade.tmp"  # drafts: checkpoints that are not complete yet
-RESTART, RESTART_INDEX = "restart", "restart.index"
+# File name extensions.
+CHECKPOINT = "checkpoint"
+BASE = "base"
+INDEX = "index"
+
+# File names of drafts, which are checkpoints that are not complete yet.
+MADE = "made.tmp"
+FETCHED = "fetched.tmp"
+REMADE = "remade.tmp"
+
+RESTART = "restart"
+RESTART_INDEX = "restart.index"
 _NAME = re.compile(rf"(\d{{12,}})\.({CHECKPOINT}|{BASE}|{INDEX})\Z")
 SESSIONS_CHUNK = 768 * 1024  # a whole number of sessions
 
 
 class CheckpointFile(NamedTuple):
-    """A sound checkpoint on the disk."""
+    """An intact checkpoint on disk."""
 
     checkpoint: Checkpoint
     path: str
-    sessions: range  # where they are in the file
+    sessions: range  # the byte range of the encoded sessions
     seal: bytes
 
     @property
@@ -49,7 +58,7 @@ class CheckpointFile(NamedTuple):
 
 
 class RestartPoint(NamedTuple):
-    """The state of the log at a round after the newest checkpoint, and where the journal has the rounds in between."""
+    """The state of the log at a round after the newest checkpoint, and the positions of the rounds in between."""
 
     file: CheckpointFile
     resume: Resume
@@ -65,40 +74,42 @@ class CheckpointFiles:
         self.tag = tag
         self.files: dict[int, CheckpointFile] = {}  # by round
         self.base: CheckpointFile | None = None  # None while the journal has every round
-        self._indexed: list[int] = []  # the rounds that have an index, ascending
-        self._open_map = RoundMap()  # of the index that was read last
-        self._indexes: dict[int, bytes] = {}  # of the `files`, so that a damaged one can be written again
-        self.unusable: list[int] = []  # the rounds of checkpoints that `load` had to pass over
+        self._indexed_rounds: list[int] = []  # the rounds that have an index, ascending
+        self._cached_map = RoundMap()  # from the index that was read last
+        self._indexes: dict[int, bytes] = {}  # the encoded indexes of `files`, kept to rewrite a damaged one
+        self.unusable: list[int] = []  # the rounds of checkpoints that `load` had to skip
         self.has_restart_point = False
 
     @property
     def newest(self) -> CheckpointFile | None:
-        """The one that a start begins with."""
+        """The newest checkpoint, from which the next start replays."""
         return self.files.get(max(self.files, default=0))
 
     @property
     def last_two(self) -> tuple[Round, ...]:
-        """The rounds of the two newest, the older one first."""
+        """The rounds of the two newest checkpoints, the older one first."""
         return tuple([self.files[index].round for index in sorted(self.files)[-2:]])
 
     def path(self, index: int, kind: str) -> str:
-        """Where the file of a round is, or would be."""
-        return f"{self.directory}/{_name(index, kind)}"
+        """Return the path of a round's checkpoint, base or index, whether it exists or not."""
+        return f"{self.directory}/{_file_name(index, kind)}"
 
     # --- reading ---
 
     def listed(self, kind: str) -> list[int]:
-        """The rounds that have a file of this kind, sound or not, ascending."""
+        """Return the rounds that have a file of this kind, intact or not, in ascending order."""
         matches = map(_NAME.match, self._storage.listdir(self.directory))
         return sorted(int(match[1]) for match in matches if match and match[2] == kind)
 
     def load(self, is_in_journal: Callable[[Resume, Round | None], bool]) -> None:
-        """Find the base and the two newest checkpoints, if they are sound and fit the segments; changes nothing."""
+        """Load the base and the two newest checkpoints, if they are intact and match the segments. Write nothing."""
         bases = self.listed(BASE)[-1:]
         later = [index for index in self.listed(CHECKPOINT)[-2:] if index > max(bases, default=0)]
         for index in bases + later:
-            file, resume = self.examine(self.path(index, BASE if index in bases else CHECKPOINT)), self.resume(index)
-            if file is not None and resume is not None and is_in_journal(resume, None if index in bases else file.round):
+            is_base = index in bases
+            file = self.examine(self.path(index, BASE if is_base else CHECKPOINT))
+            resume = self.resume(index)
+            if file is not None and resume is not None and is_in_journal(resume, None if is_base else file.round):
                 self.files[index] = file
                 self._indexes[index] = self._read_file(self.path(index, INDEX))
             else:
@@ -106,46 +117,50 @@ class CheckpointFiles:
         self.base = self.files.get(max(bases, default=0))
 
     def load_restart_point(self, is_in_journal: Callable[[Resume, Round | None], bool]) -> RestartPoint | None:
-        """Return the restart point if it is sound, follows the newest checkpoint and fits the segments."""
+        """Return the restart point if it is intact, follows the newest checkpoint and matches the segments."""
         path = f"{self.directory}/{RESTART}"
-        content = RoundMap.decode(self._read_file(f"{self.directory}/{RESTART_INDEX}"))
-        if content is None or self._storage.info_at(path) is None:
+        decoded = RoundMap.decode(self._read_file(f"{self.directory}/{RESTART_INDEX}"))
+        if decoded is None or self._storage.info_at(path) is None:
             return None
-        resume, rounds = content
-        file = self.examine(path) if rounds.floor == max(self.files, default=0) else None
-        if file is None or file.round.index != rounds.last or not is_in_journal(resume, file.round):
+        resume, round_map = decoded
+        if round_map.floor != max(self.files, default=0):
+            return None
+        file = self.examine(path)
+        if file is None or file.round.index != round_map.last or not is_in_journal(resume, file.round):
             return None
         self.has_restart_point = True
-        return RestartPoint(file, resume, rounds)
+        return RestartPoint(file, resume, round_map)
 
     def examine(self, path: str) -> CheckpointFile | None:
-        """Read a checkpoint from end to end; None if it is damaged or another cluster's.
+        """Read a whole checkpoint and verify its seal. Return None if it is damaged or belongs to another cluster.
 
         Raises: NewerFormatError.
         """
-        storage, content = self._storage, hashlib.sha256()
+        storage = self._storage
+        hasher = hashlib.sha256()
         with opened(storage, path) as handle:
             end = storage.info(handle).size - SEAL_BYTES
             for offset in range(0, end, SESSIONS_CHUNK):
-                content.update(storage.pread(handle, min(SESSIONS_CHUNK, end - offset), offset))
-            if end < HEADER.size or storage.pread(handle, SEAL_BYTES, end) != seal(content):
+                hasher.update(storage.pread(handle, min(SESSIONS_CHUNK, end - offset), offset))
+            if end < HEADER.size or storage.pread(handle, SEAL_BYTES, end) != seal(hasher):
                 return None
             header = storage.pread(handle, HEADER.size, 0)
             if is_newer(header):
                 raise NewerFormatError(path)
             head = storage.pread(handle, min(head_size(header), end), 0)
         try:
-            return CheckpointFile(decode_head(head, self.tag), path, range(len(head), end), seal(content))
+            return CheckpointFile(decode_head(head, self.tag), path, range(len(head), end), seal(hasher))
         except PeerProtocolError:
             return None
 
     def read(self, file: CheckpointFile, offset: int, size: int) -> bytes:
-        """Some bytes of a checkpoint, which may have become the base meanwhile."""
-        with opened(self._storage, self.files.get(file.round.index, file).path) as handle:
+        """Read bytes from a checkpoint, under its current name: it may have become the base meanwhile."""
+        current = self.files.get(file.round.index, file)
+        with opened(self._storage, current.path) as handle:
             return self._storage.pread(handle, size, offset)
 
     def read_if_possible(self, file: CheckpointFile, offset: int, size: int) -> bytes:
-        """Return what `read` does, or nothing if the file is gone or the disk cannot read it."""
+        """Like `read`, but return no bytes if the file is missing or the disk cannot read it."""
         try:
             return self.read(file, offset, size)
         except OSError as error:
@@ -154,21 +169,25 @@ class CheckpointFiles:
             return b""
 
     def sessions(self, file: CheckpointFile) -> Iterator[bytes]:
-        """The sessions of a checkpoint, many at a time."""
+        """Yield the encoded sessions of a checkpoint in chunks."""
         for offset in file.sessions[::SESSIONS_CHUNK]:
             yield self.read(file, offset, min(SESSIONS_CHUNK, file.sessions.stop - offset))
 
     def resume(self, index: int) -> Resume | None:
-        """Where the journal goes on behind a checkpoint; None if its index is missing or damaged."""
-        content = self._read_index(index)
-        return None if content is None else content[0]
+        """Return where a replay resumes after a checkpoint, or None if its index is missing or damaged."""
+        decoded = self._read_index(index)
+        if decoded is None:
+            return None
+        resume, _ = decoded
+        return resume
 
     def map_of(self, index: int) -> RoundMap | None:
-        """The map that has a round which is older than the newest checkpoint; None if it is missing or damaged."""
-        if not self._open_map.has(index):
-            content = self._read_index(self._indexed[bisect_left(self._indexed, index)])
-            self._open_map = RoundMap() if content is None else content[1]
-        return self._open_map if self._open_map.has(index) else None
+        """Return the map that covers a round before the newest checkpoint, or None if it is missing or damaged."""
+        if not self._cached_map.has(index):
+            next_checkpoint = self._indexed_rounds[bisect_left(self._indexed_rounds, index)]
+            decoded = self._read_index(next_checkpoint)
+            self._cached_map = RoundMap() if decoded is None else decoded[1]
+        return self._cached_map if self._cached_map.has(index) else None
 
     def _read_index(self, index: int) -> tuple[Resume, RoundMap] | None:
         return RoundMap.decode(self._indexes.get(index) or self._read_file(self.path(index, INDEX)))
@@ -184,7 +203,7 @@ class CheckpointFiles:
     # --- writing ---
 
     def write_draft(self, draft: str, offset: int, data: bytes) -> None:
-        """Write the next part of a draft and fsync it; a draft that cannot be finished gives its room back."""
+        """Write and fsync the next part of a draft. On an error, truncate the draft to free its space."""
         with opened(self._storage, f"{self.directory}/{draft}", create=True) as handle:
             self._storage.truncate(handle, offset)
             try:
@@ -194,39 +213,39 @@ class CheckpointFiles:
                 self._storage.truncate(handle, 0)
                 raise
 
-    def publish(self, draft: CheckpointFile, index: bytes, kind: str) -> None:
-        """Give a complete draft its name, once its index is durable (rule 92)."""
-        self._storage.close(create_durably(self._storage, self.directory, _name(draft.round.index, INDEX), index))
+    def publish(self, draft: CheckpointFile, encoded_index: bytes, kind: str) -> None:
+        """Write a draft's index durably, then rename the draft. A checkpoint must never lack its index (invariant 92)."""
+        self._storage.close(create_durably(self._storage, self.directory, _file_name(draft.round.index, INDEX), encoded_index))
         self.rename(draft, kind)
-        self._indexed.append(draft.round.index)
-        self._indexes[draft.round.index] = index
+        self._indexed_rounds.append(draft.round.index)
+        self._indexes[draft.round.index] = encoded_index
 
-    def publish_restart_point(self, draft: CheckpointFile, index: bytes) -> None:
+    def publish_restart_point(self, draft: CheckpointFile, encoded_index: bytes) -> None:
         """Make a complete draft the restart point. After a crash between the two steps, a start uses the checkpoint."""
-        self._storage.close(create_durably(self._storage, self.directory, RESTART_INDEX, index))
+        self._storage.close(create_durably(self._storage, self.directory, RESTART_INDEX, encoded_index))
         self._storage.rename(draft.path, f"{self.directory}/{RESTART}")
         self._storage.fsync_dir(self.directory)
         self.has_restart_point = True
 
     def replace(self, draft: CheckpointFile) -> None:
-        """Put a draft in place of the damaged checkpoint of the same round, if that is still in use."""
+        """Replace a damaged checkpoint with a draft of the same round, if the checkpoint is still in use."""
         if draft.round.index in self.files:
             self._storage.rename(draft.path, self.files[draft.round.index].path)
             self._storage.fsync_dir(self.directory)
 
     def restore_index(self, index: int) -> bool:
-        """Write the index of a checkpoint again if it is damaged. Returns whether that was necessary."""
+        """Rewrite the index of a checkpoint if it is damaged. Return whether it was."""
         try:
             if self._read_file(self.path(index, INDEX)) == self._indexes[index]:
                 return False
         except OSError as error:
             if not is_unreadable(error):
                 raise
-        self._storage.close(create_durably(self._storage, self.directory, _name(index, INDEX), self._indexes[index]))
+        self._storage.close(create_durably(self._storage, self.directory, _file_name(index, INDEX), self._indexes[index]))
         return True
 
     def rename(self, file: CheckpointFile, kind: str) -> None:
-        """Make a file a checkpoint, or the base."""
+        """Durably rename a file to a checkpoint or to the base."""
         renamed = file._replace(path=self.path(file.round.index, kind))
         self._storage.rename(file.path, renamed.path)
         self._storage.fsync_dir(self.directory)
@@ -235,13 +254,16 @@ class CheckpointFiles:
             self.base = renamed
 
     def forget_all_but_base(self) -> None:
-        """The journal has to be replayed from its beginning; `tidy` deletes what is forgotten."""
+        """Stop using all checkpoints except the base, so that the whole journal is replayed.
+
+        Their files remain until `delete_unused` is called.
+        """
         self.files = {} if self.base is None else {self.base.round.index: self.base}
         self._indexes = {index: self._indexes[index] for index in self.files}
         self.has_restart_point = False
 
     def set_aside(self) -> None:
-        """No segment is left: keep all files as `.broken`, like the segments."""
+        """Rename all checkpoints and indexes to `.broken`. Called when no segment is left."""
         self.base = None
         self.forget_all_but_base()
         for name in filter(_NAME.match, self._storage.listdir(self.directory)):
@@ -249,31 +271,33 @@ class CheckpointFiles:
             self._storage.fsync_dir(self.directory)
 
     def tidy(self) -> None:
-        """Delete checkpoints that are not in use, and indexes that lead past the newest."""
-        newest, indexed = max(self.files, default=0), self.listed(INDEX)
-        unused = [
-            self.path(index, kind) for kind in (CHECKPOINT, BASE) for index in self.listed(kind) if index not in self.files
-        ]
-        for path in unused + [self.path(index, INDEX) for index in indexed if index > newest]:
+        """Delete the checkpoints that are not in use, and the indexes of rounds after the newest checkpoint."""
+        newest = max(self.files, default=0)
+        indexed = self.listed(INDEX)
+        unused = []
+        for kind in (CHECKPOINT, BASE):
+            unused += [self.path(index, kind) for index in self.listed(kind) if index not in self.files]
+        unused += [self.path(index, INDEX) for index in indexed if index > newest]
+        for path in unused:
             self._storage.unlink(path)
-        self._indexed = [index for index in indexed if index <= newest]
+        self._indexed_rounds = [index for index in indexed if index <= newest]
         if not self.has_restart_point:
             remove(self._storage, f"{self.directory}/{RESTART_INDEX}")
             remove(self._storage, f"{self.directory}/{RESTART}")
 
     def delete_one(self, needed: Container[int]) -> bool:
-        """Delete an old checkpoint that is not `needed`, or an index before the base; False if there is none."""
+        """Delete an old checkpoint that is not `needed`, or an index before the base. Return False if there is none."""
         base = 0 if self.base is None else self.base.round.index
         for index in sorted(self.files)[:-2]:
             if index != base and index not in needed:
                 remove(self._storage, self.files.pop(index).path)
                 del self._indexes[index]
                 return True
-        if self._indexed and self._indexed[0] < base:
-            remove(self._storage, self.path(self._indexed.pop(0), INDEX))
+        if self._indexed_rounds and self._indexed_rounds[0] < base:
+            remove(self._storage, self.path(self._indexed_rounds.pop(0), INDEX))
             return True
         return False
 
 
-def _name(index: int, kind: str) -> str:
+def _file_name(index: int, kind: str) -> str:
     return f"{index:012d}.{kind}"

@@ -1,4 +1,4 @@
-"""The node's disks, which an operator can disturb (the faults `fsync` and `eio`)."""
+"""A node's disks, with support for the injected faults `fsync` and `eio`."""
 
 from __future__ import annotations
 
@@ -10,32 +10,32 @@ from node_runtime.disk.storage import OsStorage
 
 
 class SlowStorage(OsStorage):
-    """The real disk, on which an fsync may take longer. The caller waits for it, as for any slow disk."""
+    """The real disk, with an optional delay after each fsync. The delay blocks the caller, as a slow disk would."""
 
     delay = 0.0  # seconds
 
     def fdatasync(self, handle: int) -> None:
-        """See `Storage`."""
+        """Fsync a file, then sleep."""
         super().fdatasync(handle)
-        self._linger()
+        self._sleep()
 
     def fsync_dir(self, path: str) -> None:
-        """See `Storage`."""
+        """Fsync a directory, then sleep."""
         super().fsync_dir(path)
-        self._linger()
+        self._sleep()
 
-    def _linger(self) -> None:
+    def _sleep(self) -> None:
         if self.delay:
             time.sleep(self.delay)
 
 
 class FailingStorage(OsStorage):
-    """The real disk, whose write-back may fail: a write succeeds, and a later fsync tells that it did not."""
+    """The real disk, with optional write-back errors: writes succeed, but the next fsync fails with EIO."""
 
     fails = False
 
     def fdatasync(self, handle: int) -> None:
-        """See `Storage`."""
+        """Fsync a file, or raise EIO if the fault is active."""
         if self.fails:
             raise OSError(EIO, os.strerror(EIO))
         super().fdatasync(handle)
@@ -49,5 +49,6 @@ class Disks:
         self.shared = FailingStorage()
 
     def disturb(self, delay: int, *, fails: bool) -> None:
-        """Let every fsync of the journal take `delay` ticks longer, and those of the shared file fail."""
-        self.journal.delay, self.shared.fails = delay / 1_000_000, fails
+        """Delay each fsync of the journal by `delay` ticks. If `fails` is set, make each fsync of the shared file fail."""
+        self.journal.delay = delay / 1_000_000
+        self.shared.fails = fails

@@ -1,8 +1,8 @@
-"""The journal's bytes: the header of a segment, the frames in it, and the watermark (docs/PROTOCOL.md).
+"""The journal's format: segment headers, frames and the watermark (docs/PROTOCOL.md).
 
-Integers are little-endian. Frames start on 8-byte steps. A frame's checksum starts from the cluster and the node, so
-that a frame of another journal is invalid here. Lengths are checked against the rest of the segment before memory is
-allocated (rule 19).
+Integers are little-endian, and frames are aligned to 8 bytes. Each checksum is seeded with the cluster and the node, so a frame
+from another journal is invalid. A length is checked against the rest of the segment before any memory is allocated for it
+(invariant 19).
 """
 
 from __future__ import annotations
@@ -18,24 +18,24 @@ from node_runtime.errors import JournalError, NewerFormatError
 
 JOURNAL_VERSION = 2
 SEGMENT_HEADER = 64
-FRAME_MAGIC = b"\xf5VJ\x00"  # 0xf5 and 0x00 never stand in a message's text
+FRAME_MAGIC = b"\xf5VJ\x00"  # 0xf5 and 0x00 never occur in a message's text
 
 _SEGMENT_MAGIC = b"VSJL"
 _SEGMENT = struct.Struct("<4sHH8sQQ")  # magic, version, node, tag, segment number, number of its first frame
 _CRC = struct.Struct("<I")
-_HEAD = struct.Struct("<4sI")  # magic, checksum over everything after it
-_BODY = struct.Struct("<IQQQQI")  # payload bytes, frame number, decided, synced, after, held
-_PROMISED = struct.Struct("<4sIQ")  # magic, checksum, frame number
-_PROMISED_MAGIC = b"VSWM"  # its last letter will be another one in later versions
-_CHUNK = 64 * 1024
-_ZERO_CHUNK = 1024 * 1024
-FRAME_HEAD = _HEAD.size + _BODY.size
-PROMISED_BYTES = _PROMISED.size
+_FRAME_PREFIX = struct.Struct("<4sI")  # magic, checksum over everything after it
+_FRAME_FIELDS = struct.Struct("<IQQQQI")  # payload bytes, frame number, decided, synced, after, number of rounds
+_WATERMARK = struct.Struct("<4sIQ")  # magic, checksum, frame number
+_WATERMARK_MAGIC = b"VSWM"  # later formats will change the last letter
+_READ_BYTES = 64 * 1024
+_SCAN_BYTES = 1024 * 1024
+FRAME_HEAD = _FRAME_PREFIX.size + _FRAME_FIELDS.size
+PROMISED_BYTES = _WATERMARK.size
 MAX_PAYLOAD = 1 << 30
 
 
 class Owner(NamedTuple):
-    """The owner of a journal."""
+    """The cluster and the node that a journal belongs to."""
 
     tag: bytes
     node: int
@@ -47,7 +47,7 @@ class Owner(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """One stored frame: bytes [start, end) of its segment; its `held` rounds follow the round `after`."""
+    """A stored frame: bytes [start, end) of its segment, holding the `round_count` rounds that follow round `after`."""
 
     start: int
     end: int
@@ -60,15 +60,15 @@ class Frame(NamedTuple):
 
 
 def encode_segment_header(owner: Owner, number: int, first: int) -> bytes:
-    """The first bytes of segment `number`, whose first frame has the number `first`."""
+    """Return the header of segment `number`, whose first frame has the number `first`."""
     head = _SEGMENT.pack(_SEGMENT_MAGIC, JOURNAL_VERSION, owner.node, owner.tag, number, first)
     return (head + _CRC.pack(zlib.crc32(head))).ljust(SEGMENT_HEADER, b"\0")
 
 
 def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | None:
-    """The number of the first frame of a segment, None where its header is damaged or another segment's.
+    """Return the number of a segment's first frame, or None if the header is damaged or belongs to another segment.
 
-    Raises: JournalError where it is sound but another cluster's, node's or version's (rule 27).
+    Raises: JournalError if the header is intact but has another cluster, node or format (invariant 27).
     """
     if len(header) < SEGMENT_HEADER:
         return None
@@ -87,7 +87,7 @@ def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | No
 
 
 def owner_of(header: bytes, path: str) -> Owner | None:
-    """Whose segment this is, by its own header; None where that is damaged. For readers who do not know it (`verify`).
+    """Return the owner named in a segment's header, or None if it is damaged. Used by `verify`, which knows no owner.
 
     Raises: NewerFormatError.
     """
@@ -101,38 +101,39 @@ def owner_of(header: bytes, path: str) -> Owner | None:
 
 
 def encode_frame(seed: int, number: int, decided: int, synced: int, after: int, held: int, payload: Sequence[bytes]) -> bytes:
-    """One frame, padded to a step of 8 bytes; its payload is given in pieces."""
+    """Encode a frame, padded to a multiple of 8 bytes. The payload is given in chunks."""
     size = sum(map(len, payload))
-    body = _BODY.pack(size, number, decided, synced, after, held)
+    body = _FRAME_FIELDS.pack(size, number, decided, synced, after, held)
     checksum = zlib.crc32(body, seed)
-    for piece in payload:
-        checksum = zlib.crc32(piece, checksum)
-    return b"".join((_HEAD.pack(FRAME_MAGIC, checksum), body, *payload, bytes(-size % 8)))
+    for chunk in payload:
+        checksum = zlib.crc32(chunk, checksum)
+    padding = bytes(-size % 8)
+    return b"".join((_FRAME_PREFIX.pack(FRAME_MAGIC, checksum), body, *payload, padding))
 
 
 def encode_promised(seed: int, number: int) -> bytes:
-    """The watermark: the last frame that is promised, i.e. whose fdatasync returned."""
-    return _PROMISED.pack(_PROMISED_MAGIC, zlib.crc32(number.to_bytes(8, "little"), seed), number)
+    """Encode the watermark: the number of the last frame whose fdatasync has returned."""
+    return _WATERMARK.pack(_WATERMARK_MAGIC, zlib.crc32(number.to_bytes(8, "little"), seed), number)
 
 
 def decode_promised(seed: int, data: bytes, path: str = "promised") -> int | None:
-    """The watermark, None where it is damaged.
+    """Decode the watermark. Return None if it is damaged.
 
     Raises: NewerFormatError.
     """
-    if len(data) < _PROMISED.size:
+    if len(data) < _WATERMARK.size:
         return None
-    magic, checksum, number = _PROMISED.unpack_from(data)
-    is_sound = checksum == zlib.crc32(number.to_bytes(8, "little"), seed)
-    if magic == _PROMISED_MAGIC:
-        return int(number) if is_sound else None
-    if magic[:-1] == _PROMISED_MAGIC[:-1] and magic[-1:].isupper() and not is_sound:
+    magic, checksum, number = _WATERMARK.unpack_from(data)
+    is_intact = checksum == zlib.crc32(number.to_bytes(8, "little"), seed)
+    if magic == _WATERMARK_MAGIC:
+        return int(number) if is_intact else None
+    if magic[:-1] == _WATERMARK_MAGIC[:-1] and magic[-1:].isupper() and not is_intact:
         raise NewerFormatError(path)
     return None
 
 
 class FrameReader:
-    """Reads the frames of one segment with few and bounded reads."""
+    """Reads the frames of one segment through a buffer of limited size."""
 
     def __init__(self, storage: Storage, handle: int, size: int, seed: int) -> None:
         self._storage = storage
@@ -140,58 +141,60 @@ class FrameReader:
         self._size = size
         self._seed = seed
         self._buffer = b""
-        self._from = 0
+        self._buffer_offset = 0
 
-    def _bytes(self, offset: int, length: int) -> bytes:
-        at = offset - self._from
-        if at < 0 or at + length > len(self._buffer):
-            self._buffer = self._storage.pread(self._handle, max(length, _CHUNK), offset)
-            self._from, at = offset, 0
-        return self._buffer[at : at + length]
+    def _read_buffered(self, offset: int, length: int) -> bytes:
+        start = offset - self._buffer_offset
+        if start < 0 or start + length > len(self._buffer):
+            self._buffer = self._storage.pread(self._handle, max(length, _READ_BYTES), offset)
+            self._buffer_offset = offset
+            start = 0
+        return self._buffer[start : start + length]
 
     def frame_at(self, offset: int) -> Frame | None:
-        """The frame that starts at `offset`, None where no sound one does."""
+        """Return the frame that starts at `offset`, or None if no intact frame does."""
         if offset + FRAME_HEAD > self._size:
             return None
-        head = self._bytes(offset, FRAME_HEAD)
-        if len(head) < FRAME_HEAD or not head.startswith(FRAME_MAGIC):
+        header = self._read_buffered(offset, FRAME_HEAD)
+        if len(header) < FRAME_HEAD or not header.startswith(FRAME_MAGIC):
             return None
-        checksum = _HEAD.unpack_from(head)[1]
-        length, number, decided, synced, after, held = _BODY.unpack_from(head, _HEAD.size)
+        checksum = _FRAME_PREFIX.unpack_from(header)[1]
+        length, number, decided, synced, after, round_count = _FRAME_FIELDS.unpack_from(header, _FRAME_PREFIX.size)
         if length > min(self._size - offset - FRAME_HEAD, MAX_PAYLOAD):
             return None
-        payload = self._bytes(offset + FRAME_HEAD, length)
-        if zlib.crc32(payload, zlib.crc32(head[_HEAD.size :], self._seed)) != checksum:
+        payload = self._read_buffered(offset + FRAME_HEAD, length)
+        if zlib.crc32(payload, zlib.crc32(header[_FRAME_PREFIX.size :], self._seed)) != checksum:
             return None
-        end = offset + FRAME_HEAD + length + -length % 8
-        return Frame(offset, end, number, decided, synced, after, held, payload)
+        padding = -length % 8
+        end = offset + FRAME_HEAD + length + padding
+        return Frame(offset, end, number, decided, synced, after, round_count, payload)
 
     def frames(self, offset: int) -> Iterator[Frame]:
-        """Sound frames one behind the other, from `offset` to the first place where there is none."""
+        """Yield consecutive intact frames from `offset` on, until there is none."""
         while (frame := self.frame_at(offset)) is not None:
             yield frame
             offset = frame.end
 
     def has_frame(self, offset: int, least: int) -> bool:
-        """Whether a sound frame numbered `least` or higher starts anywhere at or behind `offset`."""
-        window = offset
-        while window < self._size:
-            chunk = self._storage.pread(self._handle, _ZERO_CHUNK + len(FRAME_MAGIC), window)
-            at = chunk.find(FRAME_MAGIC)
-            while at >= 0:
-                if (window + at) % 8 == 0:
-                    frame = self.frame_at(window + at)
+        """Return whether an intact frame with at least the given number starts anywhere at or after `offset`."""
+        chunk_offset = offset
+        while chunk_offset < self._size:
+            chunk = self._storage.pread(self._handle, _SCAN_BYTES + len(FRAME_MAGIC), chunk_offset)
+            position = chunk.find(FRAME_MAGIC)
+            while position >= 0:
+                if (chunk_offset + position) % 8 == 0:
+                    frame = self.frame_at(chunk_offset + position)
                     if frame is not None and frame.number >= least:
                         return True
-                at = chunk.find(FRAME_MAGIC, at + 1)
-            window += _ZERO_CHUNK
+                position = chunk.find(FRAME_MAGIC, position + 1)
+            chunk_offset += _SCAN_BYTES
         return False
 
     def last_used(self, offset: int) -> int:
-        """Where the bytes at or behind `offset` end that are not zero; `offset` itself where all are zero."""
+        """Return the end of the last non-zero byte at or after `offset`, or `offset` if all are zero."""
         end = offset
-        for window in range(offset, self._size, _ZERO_CHUNK):
-            kept = self._storage.pread(self._handle, _ZERO_CHUNK, window).rstrip(b"\0")
-            if kept:
-                end = window + len(kept)
+        for chunk_offset in range(offset, self._size, _SCAN_BYTES):
+            data = self._storage.pread(self._handle, _SCAN_BYTES, chunk_offset).rstrip(b"\0")
+            if data:
+                end = chunk_offset + len(data)
         return end

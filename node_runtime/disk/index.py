@@ -1,7 +1,7 @@
-"""A sparse index of the rounds in the journal, which also knows the rounds that a later leader has replaced.
+"""A sparse index from rounds to journal positions. It also records which rounds a later leader has overwritten.
 
-Memory is one entry per 64 KiB of journal, and only since the newest checkpoint: each takes the entries before it
-into a file.
+It has one entry per 64 KiB of journal. Only the entries since the newest checkpoint are in memory: each checkpoint moves the
+earlier ones into its index file.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from typing import NamedTuple
 from node_runtime.protocol.checkpoint import SEAL_BYTES, seal
 from node_runtime.protocol.wire import Reader, column_bytes
 
-_STEP = 64 * 1024
-_ENDLESS = 2**63
+_BYTES_PER_ENTRY = 64 * 1024
+_NO_LIMIT = 2**63
 _MAGIC = b"VSI1"  # with the version of the format
-_HEADER = struct.Struct("<4sIQQQQII")  # magic, `Resume`, floor, last, number of entries, number of cuts
+_HEADER = struct.Struct("<4sIQQQQII")  # magic, `Resume`, floor, last, entry count, overwrite count
 
 
 class FramePlace(NamedTuple):
-    """A frame: its segment's number and its offset there."""
+    """The position of a frame: a segment number and an offset in that segment."""
 
     segment: int
     offset: int
 
 
 class Resume(NamedTuple):
-    """The frame at which a replay goes on behind a checkpoint: the one with its round, or the next to be written."""
+    """The frame at which a replay resumes after a checkpoint: the one with its round, or the next to be written."""
 
     segment: int
     offset: int
@@ -37,84 +37,94 @@ class Resume(NamedTuple):
 
 
 class RoundMap:
-    """Finds the frame to start reading from, for the live rounds after `floor` up to `last`."""
+    """Maps the live rounds after `floor`, up to `last`, to the frame where reading should start."""
 
     def __init__(self, floor: int = 0) -> None:
-        self.floor = self.last = floor
-        self._since = _STEP
-        self._firsts = array("Q")
+        self.floor = floor
+        self.last = floor
+        self._bytes_since_entry = _BYTES_PER_ENTRY
+        # The entries, as three parallel arrays.
+        self._first_rounds = array("Q")
         self._segments = array("I")
         self._offsets = array("Q")
-        self._cut_frames = array("Q")  # numbers of the frames that cut, ascending
-        self._cut_afters = array("Q")  # the last round that each left, ascending
+        # The overwrites, as two parallel arrays in ascending order: the frame's number, and the last round that it kept.
+        self._overwrite_frames = array("Q")
+        self._overwrite_afters = array("Q")
 
     def cut(self, number: int, after: int) -> None:
-        """Frame `number` replaces every round behind `after`."""
-        while self._firsts and self._firsts[-1] > after:
-            for column in (self._firsts, self._segments, self._offsets):
+        """Record that frame `number` overwrites every round after round `after`."""
+        while self._first_rounds and self._first_rounds[-1] > after:
+            for column in (self._first_rounds, self._segments, self._offsets):
                 column.pop()
-        while self._cut_afters and self._cut_afters[-1] >= after:
-            self._cut_frames.pop()
-            self._cut_afters.pop()
-        self._cut_frames.append(number)
-        self._cut_afters.append(after)
+        while self._overwrite_afters and self._overwrite_afters[-1] >= after:
+            self._overwrite_frames.pop()
+            self._overwrite_afters.pop()
+        self._overwrite_frames.append(number)
+        self._overwrite_afters.append(after)
         self.last = after
-        self._since = _STEP
+        self._bytes_since_entry = _BYTES_PER_ENTRY
 
     def add(self, first: int, last: int, segment: int, offset: int, size: int) -> None:
-        """A frame of `size` bytes holds the rounds first..last."""
-        if self._since >= _STEP:
-            self._firsts.append(first)
+        """Record that a frame of `size` bytes holds the rounds from `first` to `last`."""
+        if self._bytes_since_entry >= _BYTES_PER_ENTRY:
+            self._first_rounds.append(first)
             self._segments.append(segment)
             self._offsets.append(offset)
-            self._since = 0
-        self._since += size
+            self._bytes_since_entry = 0
+        self._bytes_since_entry += size
         self.last = last
 
     def start_entry(self) -> None:
         """Give the next frame an entry of its own, so that it can be read whatever happens to the frames before it."""
-        self._since = _STEP
+        self._bytes_since_entry = _BYTES_PER_ENTRY
 
     def has(self, index: int) -> bool:
-        """Whether this is the map for a round."""
+        """Return whether this map covers a round."""
         return self.floor < index <= self.last
 
     def find(self, index: int) -> FramePlace:
-        """A frame at or before the one that holds the live round `index`, which must exist."""
-        at = bisect_right(self._firsts, index) - 1
-        return FramePlace(self._segments[at], self._offsets[at])
+        """Return the position of a frame at or before the one that holds the live round `index`, which must exist."""
+        entry = bisect_right(self._first_rounds, index) - 1
+        return FramePlace(self._segments[entry], self._offsets[entry])
 
     def live_to(self, number: int) -> int:
-        """The highest round of frame `number` that no later frame has replaced."""
-        at = bisect_right(self._cut_frames, number)
-        return self._cut_afters[at] if at < len(self._cut_afters) else _ENDLESS
+        """Return the highest round that frame `number` can hold without being overwritten by a later frame."""
+        next_overwrite = bisect_right(self._overwrite_frames, number)
+        if next_overwrite == len(self._overwrite_afters):
+            return _NO_LIMIT
+        return self._overwrite_afters[next_overwrite]
 
     def encode(self, upto: int, resume: Resume) -> bytes:
-        """The index file of the checkpoint of round `upto`: the map up to there, which will never change."""
-        count, cuts = bisect_right(self._firsts, upto), bisect_left(self._cut_afters, upto)
-        data = _HEADER.pack(_MAGIC, *resume, self.floor, upto, count, cuts)
-        data += column_bytes(self._firsts[:count], self._segments[:count], self._offsets[:count])
-        data += column_bytes(self._cut_frames[:cuts], self._cut_afters[:cuts])
+        """Return the index file for the checkpoint of round `upto`: the map up to that round, which can no longer change."""
+        entries = bisect_right(self._first_rounds, upto)
+        overwrites = bisect_left(self._overwrite_afters, upto)
+        data = _HEADER.pack(_MAGIC, *resume, self.floor, upto, entries, overwrites)
+        data += column_bytes(self._first_rounds[:entries], self._segments[:entries], self._offsets[:entries])
+        data += column_bytes(self._overwrite_frames[:overwrites], self._overwrite_afters[:overwrites])
         return data + seal(hashlib.sha256(data))
 
     @classmethod
     def decode(cls, data: bytes) -> tuple[Resume, RoundMap] | None:
-        """What `encode` wrote; None if it is damaged."""
+        """Decode the result of `encode`. Return None if it is damaged."""
         if not data.startswith(_MAGIC) or not data.endswith(seal(hashlib.sha256(data[:-SEAL_BYTES]))):
             return None
-        reader, rounds = Reader(data), cls()
-        _, segment, offset, frame, rounds.floor, rounds.last, count, cuts = reader.take(_HEADER)
-        rounds._firsts, rounds._segments, rounds._offsets = reader.columns("QIQ", count)
-        rounds._cut_frames, rounds._cut_afters = reader.columns("QQ", cuts)
-        return Resume(segment, offset, frame), rounds
+        reader = Reader(data)
+        round_map = cls()
+        _, segment, offset, frame, round_map.floor, round_map.last, entries, overwrites = reader.take(_HEADER)
+        round_map._first_rounds, round_map._segments, round_map._offsets = reader.columns("QIQ", entries)
+        round_map._overwrite_frames, round_map._overwrite_afters = reader.columns("QQ", overwrites)
+        return Resume(segment, offset, frame), round_map
 
     def forget(self, upto: int, resume: Resume) -> None:
-        """Drop what `encode` has written."""
-        count, cuts = bisect_right(self._firsts, upto), bisect_left(self._cut_afters, upto)
-        for column, first in (self._firsts, upto), (self._segments, resume.segment), (self._offsets, resume.offset):
-            column[:count] = array(column.typecode, [first])
-        del self._cut_frames[:cuts], self._cut_afters[:cuts]
+        """Drop the entries that `encode` has written. One entry for `resume` replaces them."""
+        entries = bisect_right(self._first_rounds, upto)
+        overwrites = bisect_left(self._overwrite_afters, upto)
+        self._first_rounds[:entries] = array("Q", [upto])
+        self._segments[:entries] = array("I", [resume.segment])
+        self._offsets[:entries] = array("Q", [resume.offset])
+        del self._overwrite_frames[:overwrites]
+        del self._overwrite_afters[:overwrites]
         self.floor = upto
 
     def __len__(self) -> int:
-        return len(self._firsts)
+        return len(self._first_rounds)

@@ -21,7 +21,7 @@ from node_runtime.protocol.round_codec import pack_rounds
 PATCH_HEADER = 64
 _DRAFT = "patch.tmp"
 _MAGIC = b"VSP1"  # with the version of the format
-_END = b"VSND"  # so a patch never ends in a zero, which recorded runs leave out
+_END_MARKER = b"VSND"  # so that a patch never ends in a zero byte: recorded runs strip trailing zeros
 _FIELDS = struct.Struct("<4sQQ16sIQQ")  # magic, after, last, parent, `Resume`
 _CRC = struct.Struct("<I")
 _NAME = re.compile(r"\d{12,}\.patch\Z")
@@ -47,12 +47,12 @@ class PatchFiles:
         self._last_read: tuple[Patch, Frame] | None = None  # so that reading a long patch in parts takes linear time
 
     def load(self) -> None:
-        """Find the patches whose headers are sound."""
+        """Load the patches whose headers are intact."""
         self.patches = []
         for name in filter(_NAME.match, self._storage.listdir(self._directory)):
             with opened(self._storage, f"{self._directory}/{name}") as handle:
                 patch = self._decode_header(self._storage.pread(handle, PATCH_HEADER, 0))
-            if patch is not None and name == _name_of(patch):
+            if patch is not None and name == _file_name(patch):
                 self.patches.append(patch)
 
     def holding(self, index: int) -> list[Patch]:
@@ -60,20 +60,23 @@ class PatchFiles:
         return [patch for patch in self.patches if patch.after < index <= patch.last]
 
     def frames(self, patch: Patch, wanted: int) -> Generator[Frame]:
-        """Yield the frames of a patch from the one with round `wanted` on, up to the first damaged one."""
+        """Yield the frames of a patch, starting with the one that holds `first_round`. Stop at the first damaged one."""
         offset = PATCH_HEADER
-        if self._last_read is not None and self._last_read[0] == patch and self._last_read[1].after < wanted:
-            offset = self._last_read[1].start
+        if self._last_read is not None:
+            last_patch, last_frame = self._last_read
+            if last_patch == patch and last_frame.after < wanted:
+                offset = last_frame.start
         with opened(self._storage, self._path(patch)) as handle:
             if self._decode_header(self._storage.pread(handle, PATCH_HEADER, 0)) != patch:
                 return
-            for frame in FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed).frames(offset):
+            reader = FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed)
+            for frame in reader.frames(offset):
                 if frame.after + frame.held >= wanted:
                     self._last_read = patch, frame
                     yield frame
 
     def is_complete(self, patch: Patch) -> bool:
-        """Whether all rounds of a patch can be read."""
+        """Return whether all rounds of a patch can be read."""
         reached = patch.after
         for frame in self.frames(patch, patch.after + 1):
             reached = frame.after + frame.held
@@ -81,10 +84,18 @@ class PatchFiles:
 
     def write_draft(self, offset: int, rounds: Sequence[Round]) -> int:
         """Write rounds to the draft of a patch as one frame, and return the offset of the next frame."""
-        frame = encode_frame(self._seed, 0, rounds[-1].index, 0, rounds[0].index - 1, len(rounds), pack_rounds(rounds))
+        frame = encode_frame(
+            self._seed,
+            number=0,
+            decided=rounds[-1].index,
+            synced=0,
+            after=rounds[0].index - 1,
+            held=len(rounds),
+            payload=pack_rounds(rounds),
+        )
         with opened(self._storage, f"{self._directory}/{_DRAFT}", create=True) as handle:
             self._storage.truncate(handle, offset)
-            write_all(self._storage, handle, frame + _END, offset)
+            write_all(self._storage, handle, frame + _END_MARKER, offset)
             self._storage.fdatasync(handle)
         return offset + len(frame)
 
@@ -109,7 +120,7 @@ class PatchFiles:
             self.patches.remove(patch)
 
     def _path(self, patch: Patch) -> str:
-        return f"{self._directory}/{_name_of(patch)}"
+        return f"{self._directory}/{_file_name(patch)}"
 
     def _decode_header(self, header: bytes) -> Patch | None:
         """Return the patch that a header describes, or None if the header is damaged or another journal's."""
@@ -121,5 +132,5 @@ class PatchFiles:
         return Patch(after, last, parent, Resume(segment, offset, frame))
 
 
-def _name_of(patch: Patch) -> str:
+def _file_name(patch: Patch) -> str:
     return f"{patch.after + 1:012d}.patch"

@@ -1,18 +1,20 @@
-"""Replay of a journal: every sound frame in order, then a verdict on what follows the last one.
+"""Replays a journal: reads every intact frame in order, then classifies what follows the last one.
 
-Nothing sound and nothing promised behind it: a torn write, which may be cut (rule 20). A promised frame that is broken
-or gone, a sound frame behind a broken one, or no word on what was promised: rot, and the node must fetch the rounds
-again from the others (rule 21).
+- Torn: leftover bytes after the watermark, with no intact frame among them. This is a write that was interrupted before it was
+  acknowledged, so it may be removed (invariant 20).
+- Corrupt: a frame up to the watermark is broken or missing, an intact frame follows a broken one, or the watermark is
+  unreadable. The node must fetch the rounds again from the others (invariant 21).
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from enum import Enum
 from typing import NamedTuple
 
-from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
+from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, first_frame
 from node_runtime.disk.index import Resume, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
@@ -23,29 +25,29 @@ from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import unpack_rounds
 
 _NAME = re.compile(r"(\d{8})\.log\Z")
-_COPY = 1024 * 1024
+_COPY_BYTES = 1024 * 1024
 
 OnFrame = Callable[[int, Sequence[Round], int], None]
-"""Called for each sound frame with (after, rounds, decided): the rounds replace everything after round `after`."""
+"""Called for each intact frame with (after, rounds, decided): the rounds replace everything after round `after`."""
 OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
 """Called before any frame with the checkpoint that a replay begins with, its sessions, and the base of a compacted log."""
 
 
 class Tail(Enum):
-    """What stands behind the last sound frame."""
+    """The state of the bytes after the last intact frame."""
 
     CLEAN = "clean"
     TORN = "torn"
-    ROT = "rot"
+    ROT = "corrupt"
 
 
 class End(NamedTuple):
-    """Where the sound part ends: frame `number`, at `offset` of `segment` (0: no segment is sound)."""
+    """The end of the intact part: its last frame's number, and the position after it. Segment 0 means that it is empty."""
 
     number: int
     segment: int
     offset: int
-    first_unsure: int  # offset in `segment` from which frames are not known to be synced
+    first_unsure: int  # offset in `segment` from which frames are not known to be fsynced
 
 
 BEGINNING = Resume(1, SEGMENT_HEADER, 1)
@@ -53,20 +55,27 @@ NOTHING = End(0, 0, 0, 0)
 
 
 def segment_name(number: int) -> str:
-    """`00000001.log`."""
+    """Return the file name of a segment, such as `00000001.log`."""
     return f"{number:08d}.log"
 
 
 def segment_numbers(storage: Storage, directory: str) -> list[int]:
-    """The segments in a directory, ascending.
+    """Return the numbers of the segments in a directory, in ascending order.
 
     Raises: OSError.
     """
     return sorted(int(match[1]) for match in map(_NAME.match, storage.listdir(directory)) if match)
 
 
+def _resume_after(files: CheckpointFiles, file: CheckpointFile | None) -> Resume:
+    """Return where a replay resumes after a checkpoint, or the start of the journal if that is not known."""
+    if file is None:
+        return BEGINNING
+    return files.resume(file.round.index) or BEGINNING
+
+
 class Scan:
-    """One pass over the segments; feeds the live rounds on and fills a `RoundMap`."""
+    """One pass over the segments. It passes the rounds to a callback and builds a `RoundMap`."""
 
     def __init__(
         self,
@@ -79,10 +88,10 @@ class Scan:
         self._storage = storage
         self._directory = directory
         self._owner = owner
-        self._promised = promised
+        self._watermark = promised
         self._on_frame = on_frame
-        self._number = 0
-        self._unsure: int | None = None
+        self._last_frame = 0
+        self._unsynced_offset: int | None = None
         self.map = RoundMap()
         self.synced = 0
         self.term = 0
@@ -90,46 +99,54 @@ class Scan:
         self.segments = segment_numbers(storage, directory)
         self.patches = PatchFiles(storage, directory, owner)
         self.patches.load()
-        self._floor = 0  # a checkpoint or a patch stands for the rounds up to here
+        self._floor = 0  # the rounds up to this one are covered by a checkpoint or a patch
         self._decided = 0
-        self._parents = {patch.after: b"" for patch in self.patches.patches}  # digests of the rounds that patches follow
+        self._parent_digests = {patch.after: b"" for patch in self.patches.patches}  # digests of the rounds that patches follow
 
     def path(self, number: int) -> str:
-        """The path of a segment."""
+        """Return the path of a segment."""
         return f"{self._directory}/{segment_name(number)}"
 
     def replay(self, floor: int = 0, resume: Resume = BEGINNING, known: RoundMap | None = None) -> End:
-        """Feed every sound frame from `resume` on, without the rounds up to `floor`, which a checkpoint stands for.
+        """Replay every intact frame from `resume` on. Skip the rounds up to `floor`, which a checkpoint covers.
 
-        `known` is the map up to `floor`, if there is one. Where the segments are damaged, the replay continues with a patch.
-        Raises: JournalError for a gap in sound frames (rule 22) or a foreign segment (rule 27); OSError.
+        `known_map` is the map up to `floor`, if there is one. Where the segments are damaged, the replay continues with a
+        patch.
+        Raises: JournalError for a gap between intact frames (invariant 22) or another node's segment (invariant 27); OSError.
         """
         self.map = RoundMap(floor) if known is None else known
-        self._floor = self._decided = floor
+        self._floor = floor
+        self._decided = floor
         end = self._replay_segments(resume)
-        while (patch := next(filter(self._can_apply, self.patches.patches), None)) is not None:
-            self._apply(patch)
+        while (patch := self._next_patch()) is not None:
+            self._apply_patch(patch)
             end = self._replay_segments(patch.resume)
         return end
 
+    def _next_patch(self) -> Patch | None:
+        for patch in self.patches.patches:
+            if self._can_apply(patch):
+                return patch
+        return None
+
     def _can_apply(self, patch: Patch) -> bool:
-        """Whether a patch leads from the end of the sound frames to a later place in these segments."""
+        """Return whether a patch leads from the end of the intact frames to a later position in these segments."""
         resume = patch.resume
-        if resume.frame <= self._number + 1 or patch.last < self._decided:
+        if resume.frame <= self._last_frame + 1 or patch.last < self._decided:
             return False
-        if self._promised is not None and self._promised < resume.frame - 1:  # an older version has cut the journal since
-            return False
-        follows = patch.after <= self.map.last and self._parents[patch.after] == patch.parent
-        if patch.after > self._decided and not follows:
+        if self._watermark is not None and self._watermark < resume.frame - 1:
+            return False  # an older version of votesync has truncated the journal since the patch was written
+        continues_log = patch.after <= self.map.last and self._parent_digests[patch.after] == patch.parent
+        if patch.after > self._decided and not continues_log:
             return False
         if not self.can_resume(resume, None):
             return False
-        if resume.offset == SEGMENT_HEADER and self._first(resume.segment) != resume.frame:
+        if resume.offset == SEGMENT_HEADER and self._first_frame_number(resume.segment) != resume.frame:
             return False
         return self.patches.is_complete(patch)
 
-    def _apply(self, patch: Patch) -> None:
-        """Feed the rounds of a patch in place of all frames before the one at which it resumes."""
+    def _apply_patch(self, patch: Patch) -> None:
+        """Replay the rounds of a patch instead of all frames before its resume position."""
         after = max(patch.after, self._decided)
         self.map.cut(patch.resume.frame, after)
         self._on_frame(after, (), after)
@@ -140,79 +157,96 @@ class Scan:
             self.term = rounds[-1].term
         if after < patch.last:
             self.map.add(after + 1, patch.last, patch.resume.segment, patch.resume.offset, 0)
-        self._floor = self._decided = patch.last
+        self._floor = patch.last
+        self._decided = patch.last
 
     def _replay_segments(self, resume: Resume) -> End:
-        end, offset = NOTHING, resume.offset
-        self._number = resume.frame - 1
-        for wanted, number in enumerate([number for number in self.segments if number >= resume.segment], resume.segment):
-            if number != wanted or (offset == SEGMENT_HEADER and self._first(number) != self._number + 1):
+        """Replay from `resume` until a segment is missing or does not begin with the next frame."""
+        end = NOTHING
+        offset = resume.offset
+        self._last_frame = resume.frame - 1
+        segments = [number for number in self.segments if number >= resume.segment]
+        for expected, number in enumerate(segments, resume.segment):
+            if number != expected:
+                break
+            if offset == SEGMENT_HEADER and self._first_frame_number(number) != self._last_frame + 1:
                 break
             with opened(self._storage, self.path(number)) as handle:
-                end, offset = self._replay_segment(number, handle, offset), SEGMENT_HEADER
+                end = self._replay_segment(number, handle, offset)
+            offset = SEGMENT_HEADER
         return end
 
     def replay_from(self, files: CheckpointFiles, on_checkpoint: OnCheckpoint | None, *, is_compacted: bool) -> End | None:
-        """Feed the newest checkpoint that can be used, and the frames behind it. None: the beginning of the log is lost."""
+        """Replay the newest usable checkpoint and the frames after it. Return None if the start of the log is lost."""
         files.load(self.can_resume)
-        if files.base is None and (files.listed(BASE) or (is_compacted and self.segments[:1] > [1])):
-            return None  # a later checkpoint cannot stand in: the file may not be fsynced that far (rule 93)
-        first, resume = [(file and files.resume(file.round.index)) or BEGINNING for file in (files.base, files.newest)]
+        if files.base is None:
+            lacks_first_segment = bool(self.segments) and self.segments[0] > 1
+            if files.listed(BASE) or (is_compacted and lacks_first_segment):
+                # A later checkpoint cannot replace the base: the file may not be fsynced that far (invariant 93).
+                return None
+        first = _resume_after(files, files.base)
+        resume = _resume_after(files, files.newest)
         self.first_needed = first.segment
-        if not set(self.segments).issuperset(range(first.segment, resume.segment)):
+        if not self._has_segments(first.segment, resume.segment):
             files.forget_all_but_base()
             resume = first
-        newest, known = files.newest, None
+        newest = files.newest
+        known_map = None
         restart = files.load_restart_point(self.can_resume)
-        if restart is not None and set(self.segments).issuperset(range(first.segment, restart.resume.segment)):
-            newest, resume, known = restart
+        if restart is not None and self._has_segments(first.segment, restart.resume.segment):
+            newest = restart.file
+            resume = restart.resume
+            known_map = restart.rounds
         else:
             files.has_restart_point = False
         if newest is None:
             return self.replay()
         if on_checkpoint is not None:
-            on_checkpoint(newest.checkpoint, files.sessions(newest), None if files.base is None else files.base.round)
+            base_round = None if files.base is None else files.base.round
+            on_checkpoint(newest.checkpoint, files.sessions(newest), base_round)
         self.term = newest.round.term
-        return self.replay(newest.round.index, resume, known)
+        return self.replay(newest.round.index, resume, known_map)
+
+    def _has_segments(self, start: int, stop: int) -> bool:
+        return set(self.segments).issuperset(range(start, stop))
 
     def can_resume(self, resume: Resume, round_: Round | None) -> bool:
-        """Whether the segment of `resume` is there, and if a round is given, whether the frame there holds it.
+        """Return whether the segment of `resume` exists and, if a round is given, the frame at `resume` holds it.
 
-        Raises: JournalError for a foreign segment (rule 27); OSError.
+        Raises: JournalError for a foreign segment (invariant 27); OSError.
         """
 
-        def holds_round(reader: FrameReader) -> bool:
+        if resume.segment not in self.segments or self._first_frame_number(resume.segment) is None:
+            return False
+        with self._open_reader(resume.segment) as reader:
             frame = reader.frame_at(resume.offset)
-            return round_ is None or (frame is not None and frame.number == resume.frame and round_.encoded in frame.payload)
-
-        return (
-            resume.segment in self.segments
-            and self._first(resume.segment) is not None
-            and self._look(resume.segment, holds_round)
-        )
+        if round_ is None:
+            return True
+        return frame is not None and frame.number == resume.frame and round_.encoded in frame.payload
 
     def _replay_segment(self, number: int, handle: int, offset: int) -> End:
         reader = FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed)
-        self._unsure = None
+        self._unsynced_offset = None
         for frame in reader.frames(offset):
-            if frame.number != self._number + 1:
+            if frame.number != self._last_frame + 1:
                 break
-            self._take(frame, number)
+            self._replay_frame(frame, number)
             offset = frame.end
-        return End(self._number, number, offset, offset if self._unsure is None else self._unsure)
+        unsynced_offset = offset if self._unsynced_offset is None else self._unsynced_offset
+        return End(self._last_frame, number, offset, unsynced_offset)
 
-    def _take(self, frame: Frame, segment: int) -> None:
-        where = f"frame {frame.number} in {self.path(segment)}"
+    def _replay_frame(self, frame: Frame, segment: int) -> None:
+        location = f"frame {frame.number} in {self.path(segment)}"
         if frame.after > self.map.last:
             raise JournalError(
-                f"{where} follows round {frame.after}, but the last round before it is {self.map.last} (rule 22). "
+                f"{location} follows round {frame.after}, but the last round before it is {self.map.last} (invariant 22). "
                 "Keep the directory for a bug report, and start over with `votesync up --fresh`."
             )
         try:
             rounds = unpack_rounds(frame.payload, frame.held)
         except PeerProtocolError as error:
             raise JournalError(
-                f"{where} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
+                f"{location} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
             ) from error
         after = max(frame.after, self._floor)
         rounds = rounds[after - frame.after :]
@@ -222,84 +256,97 @@ class Scan:
         if rounds:
             self.map.add(rounds[0].index, rounds[-1].index, segment, frame.start, frame.end - frame.start)
             self.term = rounds[-1].term
-        if self._parents:
-            self._parents |= {round_.index: round_.digest for round_ in rounds if round_.index in self._parents}
-        self._number = frame.number
+        if self._parent_digests:
+            self._parent_digests |= {round_.index: round_.digest for round_ in rounds if round_.index in self._parent_digests}
+        self._last_frame = frame.number
         self._decided = max(self._decided, min(frame.decided, self.map.last))
         self.synced = max(self.synced, frame.synced)
-        if self._unsure is None and (self._promised is None or frame.number > self._promised):
-            self._unsure = frame.start
+        if self._unsynced_offset is None and (self._watermark is None or frame.number > self._watermark):
+            self._unsynced_offset = frame.start
 
-    def _first(self, number: int) -> int | None:
-        """The number of a segment's first frame, None where its header is damaged."""
+    def _first_frame_number(self, number: int) -> int | None:
+        """Return the number of a segment's first frame, or None if its header is damaged."""
         with opened(self._storage, self.path(number)) as handle:
             header = self._storage.pread(handle, SEGMENT_HEADER, 0)
         return first_frame(header, self.path(number), self._owner, number)
 
     def verdict(self, end: End) -> Tail:
-        """What stands behind `end`.
+        """Return whether the bytes after `end` are clean, torn or corrupt.
 
         Raises: OSError.
         """
         later = [number for number in self.segments if number > end.segment]
-        leftover = bool(later)
-        if end.segment and self._look(end.segment, lambda reader: reader.last_used(end.offset) > end.offset):
-            leftover = True
-        if self._promised is None or self._promised > end.number or (leftover and self._sound_behind(end, later)):
+        has_leftovers = bool(later)
+        if end.segment:
+            with self._open_reader(end.segment) as reader:
+                if reader.last_used(end.offset) > end.offset:
+                    has_leftovers = True
+        if self._watermark is None or self._watermark > end.number:
             return Tail.ROT
-        return Tail.TORN if leftover else Tail.CLEAN
+        if has_leftovers and self._has_intact_frame_after(end, later):
+            return Tail.ROT
+        return Tail.TORN if has_leftovers else Tail.CLEAN
 
-    def _sound_behind(self, end: End, later: list[int]) -> bool:
-        least = end.number + 1
-        if end.segment and self._look(end.segment, lambda reader: reader.has_frame(end.offset, least)):
-            return True
-        for number in later:
-            first = self._first(number)
-            if first is not None and first > least:
+    def _has_intact_frame_after(self, end: End, later_segments: list[int]) -> bool:
+        """Return whether a later frame is intact, or a segment header shows that one was written."""
+        next_frame = end.number + 1
+        if end.segment:
+            with self._open_reader(end.segment) as reader:
+                if reader.has_frame(end.offset, next_frame):
+                    return True
+        for number in later_segments:
+            first = self._first_frame_number(number)
+            if first is not None and first > next_frame:
                 return True
-            if self._look(number, lambda reader: reader.has_frame(0, least)):
-                return True
+            with self._open_reader(number) as reader:
+                if reader.has_frame(0, next_frame):
+                    return True
         return False
 
-    def _look(self, number: int, question: Callable[[FrameReader], bool]) -> bool:
+    @contextmanager
+    def _open_reader(self, number: int) -> Iterator[FrameReader]:
         with opened(self._storage, self.path(number)) as handle:
-            return question(FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed))
+            yield FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed)
 
     def cut(self, end: End) -> None:
-        """Keep what stands behind `end` in `.broken` files and take it out of the journal; safe to repeat after a crash.
+        """Move everything after `end` out of the journal into `.broken` files. Safe to repeat after a crash.
 
         Raises: OSError.
         """
         self.patches.delete([patch for patch in self.patches.patches if patch.resume.frame > end.number + 1])
         for number in reversed([number for number in self.segments if number > end.segment]):
-            self._storage.rename(self.path(number), self._broken_name(segment_name(number)))
+            broken_name = self._unused_broken_name(segment_name(number))
+            self._storage.rename(self.path(number), f"{self._directory}/{broken_name}")
             self._storage.fsync_dir(self._directory)
         self.segments = [number for number in self.segments if number <= end.segment]
         if end.segment:
-            self._cut_within(end)
+            self._remove_segment_tail(end)
 
-    def _cut_within(self, end: End) -> None:
+    def _remove_segment_tail(self, end: End) -> None:
+        """Copy the rest of the last intact segment to a `.broken` file, then overwrite it with zeros."""
         storage = self._storage
         with opened(storage, self.path(end.segment)) as handle:
             size = storage.info(handle).size
-            used = FrameReader(storage, handle, size, self._owner.seed).last_used(end.offset)
-            if used > end.offset:
-                name = self._broken_name(f"{segment_name(end.segment)}.{end.offset}").rpartition("/")[2]
+            data_end = FrameReader(storage, handle, size, self._owner.seed).last_used(end.offset)
+            if data_end > end.offset:
+                name = self._unused_broken_name(f"{segment_name(end.segment)}.{end.offset}")
                 copy = create_durably(storage, self._directory, name, b"")
                 try:
-                    for at in range(end.offset, used, _COPY):
-                        write_all(storage, copy, storage.pread(handle, min(_COPY, used - at), at), at - end.offset)
+                    for offset in range(end.offset, data_end, _COPY_BYTES):
+                        data = storage.pread(handle, min(_COPY_BYTES, data_end - offset), offset)
+                        write_all(storage, copy, data, offset - end.offset)
                     storage.fdatasync(copy)
                 finally:
                     storage.close(copy)
-            write_zeros(storage, handle, end.offset, used)
+            write_zeros(storage, handle, end.offset, data_end)
             storage.fdatasync(handle)
 
-    def _broken_name(self, name: str) -> str:
-        """A free name for the remains of `name`."""
-        taken = set(self._storage.listdir(self._directory))
-        free, count = f"{name}.broken", 1
-        while free in taken:
+    def _unused_broken_name(self, name: str) -> str:
+        """Return `name`.broken, with a number appended if that file exists."""
+        existing = set(self._storage.listdir(self._directory))
+        candidate = f"{name}.broken"
+        count = 1
+        while candidate in existing:
             count += 1
-            free = f"{name}.broken{count}"
-        return f"{self._directory}/{free}"
+            candidate = f"{name}.broken{count}"
+        return candidate

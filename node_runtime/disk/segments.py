@@ -1,6 +1,6 @@
-"""Appends frames to a journal's segments, which are files of a fixed size: one write and one fdatasync for each frame.
+"""Appends frames to a journal's segments, which are preallocated files. Each frame takes one write and one fdatasync.
 
-After that, the watermark names the frame as promised, so that a replay can tell a torn write from damage.
+The frame's number is then written to the watermark (the file `promised`), so that a replay can tell a torn write from damage.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ from node_runtime.errors import JournalFull
 from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import pack_rounds
 
-_BLOCK = 4096
-_COPY = 1024 * 1024
+_BLOCK_BYTES = 4096
+_COPY_BYTES = 1024 * 1024
 
 
 class Segments:
@@ -51,41 +51,50 @@ class Segments:
         self._directory = f"{data_dir}/{JOURNAL_DIR}"
         self._owner = owner
         self._seed = owner.seed
-        self._segment_bytes = -(-segment_bytes // _BLOCK) * _BLOCK
+        self._segment_bytes = _round_up_to_block(segment_bytes)
         self.last_frame = 0
-        self.current, self.path, self.end = 0, self._directory, 0  # where the next frame goes
-        self._inode = self._size = 0
-        self._handle = self._promised = -1
+        self._watermark_handle = -1
+
+        # The segment that is being written.
+        self.current = 0
+        self.path = self._directory
+        self.end = 0  # the offset of the next frame
+        self._inode = 0
+        self._size = 0
+        self._handle = -1
 
     def open_promised(self) -> int | None:
-        """Open the watermark; its frame number, None where it is unknown."""
+        """Open the watermark. Return its frame number, or None if that is unknown."""
         path = f"{self._data_dir}/{PROMISED_NAME}"
-        new = not holds_segments(self._storage, self._directory)  # so nothing is promised, whatever a damaged file says
-        if new or self._storage.info_at(path) is None:
-            self._promised = create_durably(
-                self._storage, self._data_dir, PROMISED_NAME, encode_promised(self._seed, 0) if new else b""
+        if not holds_segments(self._storage, self._directory):
+            # Without segments, no frame was acknowledged, so an old or damaged watermark does not matter.
+            self._watermark_handle = create_durably(
+                self._storage, self._data_dir, PROMISED_NAME, encode_promised(self._seed, 0)
             )
+        elif self._storage.info_at(path) is None:
+            self._watermark_handle = create_durably(self._storage, self._data_dir, PROMISED_NAME, b"")  # empty means unknown
         else:
-            self._promised = self._storage.open(path)
-        return decode_promised(self._seed, self._storage.pread(self._promised, PROMISED_BYTES, 0), path)
+            self._watermark_handle = self._storage.open(path)
+        return decode_promised(self._seed, self._storage.pread(self._watermark_handle, PROMISED_BYTES, 0), path)
 
     def go_on(self, end: End, promised: int | None) -> None:
-        """Make all frames up to `end` durable and promised; the next one is written behind them."""
+        """Prepare to append after `end`. Fsync all frames up to there, and move the watermark to the last of them."""
         self.last_frame = end.number
         self._continue_segment(end)
         if end.segment == 0 and promised == 0:
             return  # a new journal: everything is on the disk already
         storage = self._storage
-        storage.fsync_dir(self._directory)  # a process that died between rename and fsync left a name that is not durable
-        write_all(storage, self._promised, encode_promised(self._seed, end.number), 0)
-        storage.fdatasync(self._promised)
+        storage.fsync_dir(self._directory)  # the previous process may have crashed between a rename and its fsync
+        write_all(storage, self._watermark_handle, encode_promised(self._seed, end.number), 0)
+        storage.fdatasync(self._watermark_handle)
 
     def append(self, after: int, rounds: Sequence[Round], decided: int, synced: int) -> int:
-        """Write the next frame, make it durable and promise it; returns its offset in the segment.
+        """Write and fsync the next frame, then advance the watermark. Return the frame's offset in the segment.
 
         Raises: JournalFull, JournalGone.
         """
-        storage, number = self._storage, self.last_frame + 1
+        storage = self._storage
+        number = self.last_frame + 1
         frame = encode_frame(self._seed, number, decided, synced, after, len(rounds), pack_rounds(rounds))
         if len(frame) > self._size - self.end:
             self._start_segment(len(frame))
@@ -93,13 +102,14 @@ class Segments:
         write_all(storage, self._handle, frame, start)
         storage.fdatasync(self._handle)
         check_in_place(storage, self.path, self._inode, frame, start)
-        write_all(storage, self._promised, encode_promised(self._seed, number), 0)
-        self.end, self.last_frame = start + len(frame), number
+        write_all(storage, self._watermark_handle, encode_promised(self._seed, number), 0)
+        self.end = start + len(frame)
+        self.last_frame = number
         return start
 
     @contextmanager
     def reader(self, segment: int) -> Iterator[FrameReader]:
-        """A reader of the frames that a segment has by now."""
+        """Open a reader for the frames that a segment has so far."""
         if segment == self.current:
             yield FrameReader(self._storage, self._handle, self.end, self._seed)
             return
@@ -107,19 +117,19 @@ class Segments:
             yield FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed)
 
     def sync_promised(self) -> None:
-        """Write the watermark again, and make it durable."""
-        write_all(self._storage, self._promised, encode_promised(self._seed, self.last_frame), 0)
-        self._storage.fdatasync(self._promised)
+        """Rewrite and fsync the watermark."""
+        write_all(self._storage, self._watermark_handle, encode_promised(self._seed, self.last_frame), 0)
+        self._storage.fdatasync(self._watermark_handle)
 
     def restore_promised(self) -> bool:
-        """Write the watermark again if it is damaged. Returns whether that was necessary."""
-        if self._storage.pread(self._promised, PROMISED_BYTES, 0) == encode_promised(self._seed, self.last_frame):
+        """Rewrite the watermark if it is damaged. Return whether it was."""
+        if self._storage.pread(self._watermark_handle, PROMISED_BYTES, 0) == encode_promised(self._seed, self.last_frame):
             return False
         self.sync_promised()
         return True
 
     def restore_header(self, segment: int) -> bool:
-        """Write the header of a segment again if it is damaged or the segment is gone. Returns whether that was necessary.
+        """Rewrite the header of a segment if it is damaged or the segment is missing. Return whether it was.
 
         If the first frame is lost too, the header names frame 0. A replay then needs a patch to get past it.
         """
@@ -135,7 +145,7 @@ class Segments:
             except OSError as error:
                 if not is_unreadable(error):
                     raise
-                return False  # the header may be sound, and the check of the rounds reports a bad sector
+                return False  # the header may be intact, and the check of the rounds reports a bad sector
             first = 0 if frame is None else frame.number
             if segment == self.current and self.end == SEGMENT_HEADER:
                 first = self.last_frame + 1
@@ -146,35 +156,42 @@ class Segments:
 
     def close(self) -> None:
         """Close the segment and the watermark."""
-        for handle in (self._handle, self._promised):
+        for handle in (self._handle, self._watermark_handle):
             if handle >= 0:
                 self._storage.close(handle)
-        self._handle = self._promised = -1
+        self._handle = -1
+        self._watermark_handle = -1
 
     def _continue_segment(self, end: End) -> None:
-        """Go on behind `end`; writes again what is not known to be synced (rule 24)."""
+        """Open the segment of `end` for appending.
+
+        Frames that are not known to be fsynced are rewritten: after a failed fsync, they may exist only in the page cache
+        (invariant 24).
+        """
         storage = self._storage
         if end.segment == 0:
             self._start_segment(0)
             return
-        self._go_to(end.segment)
+        self._set_current(end.segment)
         self.end = end.offset
         self._handle = storage.open(self.path)
         self._size = storage.info(self._handle).size
         if self._size < self._segment_bytes:
             storage.allocate(self._handle, self._segment_bytes)
             self._size = self._segment_bytes
-        for at in range(end.first_unsure, end.offset, _COPY):
-            write_all(storage, self._handle, storage.pread(self._handle, min(_COPY, end.offset - at), at), at)
+        for offset in range(end.first_unsure, end.offset, _COPY_BYTES):
+            data = storage.pread(self._handle, min(_COPY_BYTES, end.offset - offset), offset)
+            write_all(storage, self._handle, data, offset)
         storage.fdatasync(self._handle)
 
-    def _start_segment(self, room: int) -> None:
-        """Go on in a new segment that holds a frame of `room` bytes at least (rule 26).
+    def _start_segment(self, frame_bytes: int) -> None:
+        """Durably create the next segment, large enough for a frame of `frame_bytes` (invariant 26).
 
         Raises: JournalFull, OSError.
         """
         number = self.current + 1
-        size = max(self._segment_bytes, -(-(SEGMENT_HEADER + max(room, FRAME_HEAD)) // _BLOCK) * _BLOCK)
+        min_size = _round_up_to_block(SEGMENT_HEADER + max(frame_bytes, FRAME_HEAD))
+        size = max(self._segment_bytes, min_size)
         header = encode_segment_header(self._owner, number, self.last_frame + 1)
         try:
             handle = prepare(self._storage, self._directory, segment_name(number), size)
@@ -185,9 +202,16 @@ class Segments:
         publish(self._storage, handle, self._directory, segment_name(number), header)
         if self._handle >= 0:
             self._storage.close(self._handle)
-        self._handle, self.end, self._size = handle, SEGMENT_HEADER, size
-        self._go_to(number)
+        self._handle = handle
+        self.end = SEGMENT_HEADER
+        self._size = size
+        self._set_current(number)
 
-    def _go_to(self, segment: int) -> None:
-        self.current, self.path = segment, f"{self._directory}/{segment_name(segment)}"
+    def _set_current(self, segment: int) -> None:
+        self.current = segment
+        self.path = f"{self._directory}/{segment_name(segment)}"
         self._inode = self._storage.inode(self.path)
+
+
+def _round_up_to_block(size: int) -> int:
+    return (size + _BLOCK_BYTES - 1) // _BLOCK_BYTES * _BLOCK_BYTES

@@ -1,14 +1,15 @@
-"""The shared file, which contains only decided bytes at their agreed offsets, and the marks of the nodes that write it.
+"""The shared output file, and the marker files that record which journals it was written with.
 
-Every write is a `pwrite` at an agreed offset (rule 39); the file is never truncated, renamed or removed (rule 40), and
-nothing is written where it would leave a hole (rule 41). Only a node's own copy loses what somebody else appended (rule 73).
+The file contains only decided bytes, and each is written with `pwrite` at its agreed offset, so repeating a write is harmless
+(invariant 39). The file is never truncated, renamed or removed (invariant 40), and no write may leave a hole (invariant 41).
+The one exception: a node truncates its own copy to remove what another program appended (invariant 73).
 """
 
 from __future__ import annotations
 
 import hashlib
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import NamedTuple
 
@@ -18,18 +19,19 @@ from node_runtime.protocol.checkpoint import Checkpoint, Stretch
 
 OUTPUT_NAME = "output.txt"
 MARK_DIR = ".votesync"
-REPLACED = b"replaced\n"  # what `votesync replace` writes into the mark of a lost journal
-_STEP = 64
-_READ = 1024 * 1024
-CHECKED_AT_START = 256 * 1024 * 1024  # bytes before the newest checkpoint; all of them could take hours
-_UNKNOWN = (-1, -1)
+REPLACED = b"replaced\n"  # what `votesync replace` writes into the marker of a lost journal
+CHECKED_AT_START = 256 * 1024 * 1024  # bytes before the newest checkpoint; checking all of them could take hours
+_DIFF_STEP = 64  # bytes that are compared at a time; differences closer than this are merged
+_MAX_MARKER_BYTES = 64
+_READ_BYTES = 1024 * 1024
+_UNKNOWN_IDENTITY = (-1, -1)
 
 
 class Repair(NamedTuple):
-    """What a repair did: bytes [start, end) are right now, about `changed` of them were not before.
+    """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong.
 
-    `short` is None, or the size of the file where it turned out to be shorter than where the repair should go on; the
-    repair must then begin again from there at the latest (rule 41).
+    If the file ended before the next offset to repair, `truncated_size` is its size. The repair must then restart at or before
+    that offset, so that it leaves no hole (invariant 41).
     """
 
     start: int
@@ -46,14 +48,14 @@ class SharedFile:
         self._directory = shared_dir
         self.path = f"{shared_dir}/{OUTPUT_NAME}"
         self._handle = -1
-        self._syncing = -1
-        self._swap = threading.Lock()  # guards which handle is in use and which is being synced; never held over I/O
-        self._identity = _UNKNOWN
-        self._compared = _UNKNOWN
+        self._syncing_handle = -1
+        self._handle_lock = threading.Lock()  # guards the two handles above; never held during I/O
+        self._identity = _UNKNOWN_IDENTITY
+        self._accepted_identity = _UNKNOWN_IDENTITY
 
     @classmethod
     def open(cls, storage: Storage, shared_dir: str) -> SharedFile:
-        """Open the file; create it if there is none.
+        """Open the file, creating it if necessary.
 
         Raises: FileDiskError.
         """
@@ -67,7 +69,7 @@ class SharedFile:
         return file
 
     def reopen(self) -> None:
-        """Use a new descriptor, which hears nothing of write-back failures that others were told of before (rule 60).
+        """Switch to a new descriptor, which does not report write-back errors that were already reported (invariant 60).
 
         Raises: FileDiskError.
         """
@@ -77,61 +79,65 @@ class SharedFile:
             raise self._fail(error) from error
 
     def _reopen(self) -> int:
-        """Open what is at the path now; its size."""
+        """Open the file that is at the path now. Return its size."""
         try:
             handle = self._storage.open(self.path, create=True)
-        except FileNotFoundError:  # somebody removed the directory
+        except FileNotFoundError:  # the directory was removed
             make_dir(self._storage, self._directory)
             handle = self._storage.open(self.path, create=True)
-        self._switch(handle)
+        self._switch_handle(handle)
         info = self._storage.info(self._handle)
         if info.identity != self._identity:
-            self._storage.fsync_dir(self._directory)  # also where it exists: its maker may have died before this
+            self._storage.fsync_dir(self._directory)  # even if the file existed: its creator may have crashed before this
             self._identity = info.identity
         return info.size
 
     def is_another(self) -> bool:
-        """Whether somebody has put another file in its place since `accept`, as many editors do when they save."""
-        return self._identity not in (self._compared, _UNKNOWN)
+        """Return whether the file was replaced since `accept_replacement`, as many editors do when they save."""
+        return self._identity not in (self._accepted_identity, _UNKNOWN_IDENTITY)
 
     def accept(self) -> None:
-        """Call this when the file that is there now is compared from its beginning."""
-        self._compared = self._identity
+        """Accept the current file as the expected one. The caller must compare it with the log from its start."""
+        self._accepted_identity = self._identity
 
-    def _switch(self, handle: int) -> None:
-        """Use another handle; the old one is closed here, or by `sync` if it is at work on it in its thread."""
-        with self._swap:
-            old, self._handle = self._handle, handle
-            unused = old >= 0 and old != self._syncing
-        if unused:
-            self._storage.close(old)
+    def _switch_handle(self, handle: int) -> None:
+        """Switch to another handle and close the old one. If `sync` is using that in its thread, `sync` closes it."""
+        with self._handle_lock:
+            old_handle = self._handle
+            self._handle = handle
+            is_unused = old_handle >= 0 and old_handle != self._syncing_handle
+        if is_unused:
+            self._storage.close(old_handle)
 
-    def _size(self) -> int:
-        """The size of the file at the path; opens it again where somebody removed or replaced it."""
+    def _current_size(self) -> int:
+        """Return the size of the file at the path. Reopen it if it was removed or replaced."""
         info = self._storage.info_at(self.path)
         if info is None or info.identity != self._identity:
             return self._reopen()
         return info.size
 
     def size(self) -> int:
-        """The size in bytes.
+        """Return the size in bytes.
 
         Raises: FileDiskError.
         """
         try:
-            return self._size()
+            return self._current_size()
         except OSError as error:
             raise self._fail(error) from error
 
     def write(self, start: int, data: bytes) -> int | None:
-        """Write `data` at `start`; None when it is written, else the size of a file that is shorter (rule 41).
+        """Write `data` at `start` and return None.
+
+        If the file ends before `start`, write nothing and return its size, because the write would leave a hole (invariant 41).
 
         Raises: FileDiskError.
         """
         try:
-            size = self._size()
+            size = self._current_size()
             if size < start:
                 return size
+            # Calling `pwrite` first saves a function call on the hot path. `write_all` handles the rare short write.
             if self._storage.pwrite(self._handle, data, start) != len(data):
                 write_all(self._storage, self._handle, data, start)
         except OSError as error:
@@ -139,46 +145,51 @@ class SharedFile:
         return None
 
     def write_durably(self, start: int, data: bytes) -> bool:
-        """Write and fsync, on a descriptor of its own, for `sync` may be at work; False if the file is too short.
+        """Write and fsync. Return False if the file ends before `start`.
+
+        This uses a separate descriptor, because `sync` may be running in its thread.
 
         Raises: FileDiskError.
         """
-        with closing(SharedFile(self._storage, self._directory)) as twin:
-            if twin.write(start, data) is not None:
+        with closing(SharedFile(self._storage, self._directory)) as file:
+            if file.write(start, data) is not None:
                 return False
-            twin.sync()
+            file.sync()
         return True
 
     def repair(self, start: int, chunks: Iterable[bytes], *, rewrite: bool = False) -> Repair:
-        """Compare the file from `start` with the bytes that belong there and write those that differ (rules 40, 44).
+        """Compare the file from `start` on with the expected `chunks`, and write the bytes that differ (invariants 40, 44).
 
-        `rewrite`: write the equal ones too. After a failed fsync, here or on another node, the kernel may show bytes
-        that never reached the disk (rule 45). Raises: FileDiskError.
+        With `rewrite`, write the equal bytes too: after a failed fsync on any node, the page cache may hold bytes that never
+        reached the disk (invariant 45).
+        Raises: FileDiskError.
         """
-        position, changed = start, 0
+        position = start
+        changed = 0
         try:
             for chunk in chunks:
-                size = self._size()
+                size = self._current_size()
                 if size < position:
                     return Repair(start, position, changed, size)
-                changed += self._set(position, chunk, rewrite)
+                changed += self._repair_chunk(position, chunk, rewrite)
                 position += len(chunk)
         except OSError as error:
             raise self._fail(error) from error
         return Repair(start, position, changed)
 
-    def _set(self, position: int, wanted: bytes, rewrite: bool) -> int:
-        """Make the file hold `wanted` at `position`; how many bytes of it were not there."""
-        actual = self._storage.pread(self._handle, len(wanted), position)
-        if actual == wanted and not rewrite:
+    def _repair_chunk(self, position: int, expected: bytes, rewrite: bool) -> int:
+        """Make the file contain `expected` at `position`. Return about how many bytes were wrong or missing."""
+        actual = self._storage.pread(self._handle, len(expected), position)
+        if actual == expected and not rewrite:
             return 0
-        parts = list(_differences(actual, wanted))
-        for low, high in [(0, len(wanted))] if rewrite else parts:
-            write_all(self._storage, self._handle, wanted[low:high], position + low)
-        return sum(high - low for low, high in parts)
+        differences = _find_differences(actual, expected)
+        to_write = [(0, len(expected))] if rewrite else differences
+        for start, end in to_write:
+            write_all(self._storage, self._handle, expected[start:end], position + start)
+        return sum(end - start for start, end in differences)
 
     def cut(self, size: int) -> None:
-        """Remove what follows byte `size` of a node's own copy.
+        """Truncate the file to `size` bytes. Only allowed for a node's own copy.
 
         Raises: FileDiskError.
         """
@@ -188,106 +199,108 @@ class SharedFile:
             raise self._fail(error) from error
 
     def read(self, start: int, size: int) -> bytes:
-        """Up to `size` bytes from `start` on.
+        """Return up to `size` bytes from `start` on.
 
         Raises: FileDiskError.
         """
         try:
-            self._size()
+            self._current_size()
             return self._storage.pread(self._handle, size, start)
         except OSError as error:
             raise self._fail(error) from error
 
     def sync(self) -> None:
-        """Return when the file's bytes are on the disk; may run in a thread of its own, one at a time.
+        """Fsync the file. Safe to call from another thread, but only from one at a time.
 
-        Raises: FileDiskError; everything since the last successful sync must be written again then (rule 45).
+        Raises: FileDiskError. Everything since the last successful sync must then be written again (invariant 45).
         """
-        with self._swap:
-            handle = self._syncing = self._handle
+        with self._handle_lock:
+            handle = self._handle
+            self._syncing_handle = handle
         try:
             self._storage.fdatasync(handle)
         except OSError as error:
             raise self._error(error) from error
         finally:
-            with self._swap:
-                self._syncing = -1
+            with self._handle_lock:
+                self._syncing_handle = -1
                 replaced = handle != self._handle
             if replaced:
                 self._storage.close(handle)
 
     def close(self) -> None:
-        """Give the handle back."""
-        self._switch(-1)
+        """Close the file."""
+        self._switch_handle(-1)
 
     def _fail(self, error: OSError) -> DiskError:
-        """The next call opens the file anew: a descriptor may be beyond repair (ESTALE) though the file is well."""
-        self._identity = _UNKNOWN
+        """Return the error to raise, and make the next call reopen the file.
+
+        A descriptor can be permanently broken (ESTALE) even though the file is fine.
+        """
+        self._identity = _UNKNOWN_IDENTITY
         return self._error(error)
 
     def _error(self, error: OSError) -> DiskError:
         return disk_error(self.path, error, FileDiskError)
 
 
-def _differences(actual: bytes, wanted: bytes) -> Iterator[tuple[int, int]]:
-    """The parts [low, high) of `wanted` that `actual` does not have; parts that are close to each other are one."""
-    low = high = -1
-    for at in range(0, len(actual), _STEP):
-        old, new = actual[at : at + _STEP], wanted[at : min(at + _STEP, len(actual))]
-        if old == new:
-            continue
-        places = [at + place for place, pair in enumerate(zip(old, new, strict=True)) if pair[0] != pair[1]]
-        if low >= 0 and places[0] - high > _STEP:
-            yield low, high
-            low = -1
-        low, high = low if low >= 0 else places[0], places[-1] + 1
-    if len(actual) < len(wanted):
-        if low >= 0 and len(actual) - high > _STEP:
-            yield low, high
-            low = -1
-        low, high = low if low >= 0 else len(actual), len(wanted)
-    if low >= 0:
-        yield low, high
+def _find_differences(actual: bytes, expected: bytes) -> list[tuple[int, int]]:
+    """Return the ranges [start, end) of `expected` that are different or missing in `actual`. Nearby ranges are merged."""
+    ranges: list[tuple[int, int]] = []
+
+    def add_range(start: int, end: int) -> None:
+        if ranges and start - ranges[-1][1] <= _DIFF_STEP:
+            start, _ = ranges.pop()
+        ranges.append((start, end))
+
+    for start in range(0, len(actual), _DIFF_STEP):
+        end = min(start + _DIFF_STEP, len(actual))
+        if actual[start:end] != expected[start:end]:
+            offsets = [offset for offset in range(start, end) if actual[offset] != expected[offset]]
+            add_range(offsets[0], offsets[-1] + 1)
+    if len(actual) < len(expected):
+        add_range(len(actual), len(expected))
+    return ranges
 
 
 class PrefixCheck:
-    """Compares the file as it is at start with this node's own rounds, fed in the order of replay.
+    """Compares the file at startup with this node's rounds, which are fed in the order of the replay.
 
-    A difference is proof of somebody else's file only below what was decided and fsynced; above that it may be a
-    write that a crash has torn, which the next leader repairs.
+    A difference proves a foreign change only in the part that was decided and fsynced. After that part it may be a write that
+    was torn by a crash, which the next leader repairs.
     """
 
     def __init__(self, file: SharedFile) -> None:
         self._file = file
         self.size = file.size()
         self.mismatch_at: int | None = None
-        self.wrong: list[Stretch] = []  # before the checkpoint
+        self.wrong: list[Stretch] = []  # ranges before the checkpoint that do not match their hashes
         self._buffer = b""
-        self._from = 0
+        self._buffer_offset = 0
 
     @property
     def good_until(self) -> int:
-        """Up to where the file has the bytes that were fed."""
+        """The length of the prefix of the file that matches the journal."""
         if self.wrong:
             return self.wrong[0].start
         return self.size if self.mismatch_at is None else self.mismatch_at
 
     def begin(self, checkpoint: Checkpoint) -> None:
-        """Rounds will be fed from here on: compare the newest of the bytes before them with their hashes.
+        """Compare the last bytes before a checkpoint with its hashes. The rounds after it are fed next.
 
         Raises: DiskError.
         """
-        for stretch in checkpoint.stretches(min(self.size, checkpoint.round.end) - CHECKED_AT_START):
-            if stretch.start >= self.size:
+        for file_range in checkpoint.stretches(min(self.size, checkpoint.round.end) - CHECKED_AT_START):
+            if file_range.start >= self.size:
                 break
-            content = hashlib.sha256()
-            for offset in range(stretch.start, stretch.end, _READ):
-                content.update(self._file.read(offset, min(_READ, stretch.end - offset)))
-            if content.digest() != stretch.sha256:
-                self.wrong.append(stretch)
+            hasher = hashlib.sha256()
+            for offset in range(file_range.start, file_range.end, _READ_BYTES):
+                hasher.update(self._file.read(offset, min(_READ_BYTES, file_range.end - offset)))
+            if hasher.digest() != file_range.sha256:
+                self.wrong.append(file_range)
 
     def feed(self, offset: int, data: bytes) -> None:
-        """These bytes belong at `offset`, in place of all that was fed at or behind it.
+        """Compare the file at `offset` with `data`, which replaces anything fed earlier at or after that offset.
 
         Raises: DiskError.
         """
@@ -295,56 +308,58 @@ class PrefixCheck:
             self.mismatch_at = None
         if self.mismatch_at is not None or offset >= self.size:
             return
-        actual = self._bytes(offset, min(len(data), self.size - offset))
+        actual = self._read_buffered(offset, min(len(data), self.size - offset))
         if not data.startswith(actual):
-            same = next(at for at, pair in enumerate(zip(actual, data, strict=False)) if pair[0] != pair[1])
-            self.mismatch_at = offset + same
+            matching = next(index for index in range(len(actual)) if actual[index] != data[index])
+            self.mismatch_at = offset + matching
 
-    def _bytes(self, offset: int, length: int) -> bytes:
-        at = offset - self._from
-        if at < 0 or at + length > len(self._buffer):
-            self._buffer = self._file.read(offset, max(length, _READ))
-            self._from, at = offset, 0
-        return self._buffer[at : at + length]
+    def _read_buffered(self, offset: int, length: int) -> bytes:
+        start = offset - self._buffer_offset
+        if start < 0 or start + length > len(self._buffer):
+            self._buffer = self._file.read(offset, max(length, _READ_BYTES))
+            self._buffer_offset = offset
+            start = 0
+        return self._buffer[start : start + length]
 
 
 def claim(
     storage: Storage, marks: str, path: str, node: int, fresh: bool, identity: bytes, replace: Callable[[], None]
 ) -> None:
-    """Leave this node's mark, the name of its journal, in the directory `marks`; refuse a file that is not this cluster's.
+    """Write this node's marker file, which contains its journal's identity. Reject a file of another cluster.
 
-    `fresh` and `identity` are the journal's. Raises: SharedFileError where this node's mark names another journal (rule
-    28), or where a fresh cluster finds a file at `path` that nobody of it wrote; DiskError. Where the operator has written
-    into the mark that the journal is replaced, a fresh one may take its place; `replace` is called before it does.
+    `is_fresh` and `identity` describe the journal. If `votesync replace` has marked the old journal as replaced, a fresh one
+    may take over; `on_replace` is called before the marker is written.
+    Raises: SharedFileError if the marker names another journal (invariant 28), or if a fresh cluster finds data at `path` that
+    none of its nodes wrote; DiskError.
     """
     name = f"node_{node}"
-    mark = identity.hex().encode() + b"\n"
+    marker = identity.hex().encode() + b"\n"
     with disk_errors(marks):
         make_dir(storage, marks)
-        marked = [entry for entry in storage.listdir(marks) if entry.startswith("node_") and "." not in entry]
-        if name in marked:
-            old_mark = _content(storage, f"{marks}/{name}")
-            if old_mark == REPLACED and fresh:
+        marker_names = [entry for entry in storage.listdir(marks) if entry.startswith("node_") and "." not in entry]
+        if name in marker_names:
+            old_marker = _read_marker(storage, f"{marks}/{name}")
+            if old_marker == REPLACED and fresh:
                 replace()
-                storage.close(create_durably(storage, marks, name, mark))
-            elif len(old_mark) > len(mark):  # later versions will say more
+                storage.close(create_durably(storage, marks, name, marker))
+            elif len(old_marker) > len(marker):  # later versions may add fields
                 raise NewerFormatError(f"{marks}/{name}")
-            elif old_mark != mark:
+            elif old_marker != marker:
                 raise SharedFileError(
-                    f"the journal of node {node} that {path} was written with is gone, so it is not the same voter any more"
-                    " (rule 28). Restore the journal, or run `votesync up --fresh`, which moves the file to"
-                    " output-<UTC time>.txt and starts over."
+                    f"the journal of node {node} that {path} was written with is gone, so it is not the same voter any more."
+                    " Restore the journal, or run `votesync up --fresh`, which moves the file to output-<UTC time>.txt and"
+                    " starts over."
                 )
             return
         output = storage.info_at(path)
-        if fresh and not marked and output is not None and output.size:
+        if fresh and not marker_names and output is not None and output.size:
             raise SharedFileError(
                 f"{path} contains {output.size} bytes that this cluster did not write. Run `votesync up --fresh`, which moves"
                 " it to output-<UTC time>.txt, or move it yourself."
             )
-        storage.close(create_durably(storage, marks, name, mark))
+        storage.close(create_durably(storage, marks, name, marker))
 
 
-def _content(storage: Storage, path: str) -> bytes:
+def _read_marker(storage: Storage, path: str) -> bytes:
     with opened(storage, path) as handle:
-        return storage.pread(handle, _STEP, 0)
+        return storage.pread(handle, _MAX_MARKER_BYTES, 0)

@@ -1,6 +1,6 @@
-"""The few file operations that the journal and the shared file use, so that a simulated disk can replace the real one.
+"""The file operations that the journal and the shared file use, behind an interface that a simulated disk can implement.
 
-Handles are small integers. Every method may raise OSError; who calls turns it into a named error (rule 56).
+Handles are small integers. Every method may raise OSError, which the caller turns into a NodeError (invariant 56).
 """
 
 from __future__ import annotations
@@ -18,18 +18,20 @@ from node_runtime.errors import DiskError, JournalGone
 
 Buffer = bytes | bytearray | memoryview
 
-_CHUNK = 1024 * 1024
-_PATIENCE, _PAUSE = 10.0, 0.02
+_ZERO_FILL_BYTES = 1024 * 1024
+_OPEN_TIMEOUT_SECONDS = 10.0
+_OPEN_RETRY_SECONDS = 0.02
 
 
 class FileInfo(NamedTuple):
-    """Size in bytes, the file's identity (device and inode) and its number of names."""
+    """A file's size in bytes, its identity (device and inode) and its number of hard links."""
 
     size: int
     identity: tuple[int, int]
     links: int
 
 
+# For speed: this skips the NamedTuple's Python-level `__new__`, and runs before every write to the shared file.
 _new_info: Callable[[Iterable[Any]], FileInfo] = partial(tuple.__new__, FileInfo)
 
 
@@ -37,63 +39,68 @@ class Storage(Protocol):
     """The operations that a node needs from a disk."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
-        """Open for reading and writing; never truncates, never appends (rules 39, 40)."""
+        """Open a file for reading and writing, without O_TRUNC or O_APPEND (invariants 39, 40)."""
 
     def close(self, handle: int) -> None:
-        """Give the handle back, and the lock on it."""
+        """Close a handle, which releases its lock."""
 
     def pread(self, handle: int, size: int, offset: int) -> bytes:
-        """Up to `size` bytes; fewer at the end of the file."""
+        """Return `size` bytes, or fewer at the end of the file."""
 
     def pwrite(self, handle: int, data: Buffer, offset: int) -> int:
-        """Write and return how many bytes were taken, which may be fewer than given."""
+        """Write data and return the number of bytes written, which may be less than all."""
 
     def fdatasync(self, handle: int) -> None:
-        """Return when the file's bytes and size are on the disk."""
+        """Flush a file's data and size to disk."""
 
     def info(self, handle: int) -> FileInfo:
-        """What is known of an open file."""
+        """Return information about an open file."""
 
     def info_at(self, path: str) -> FileInfo | None:
-        """What is known of the file at `path`, None where there is none."""
+        """Return information about the file at `path`, or None if it does not exist."""
 
     def inode(self, path: str) -> int:
-        """The number of the file at `path`. Raises: FileNotFoundError."""
+        """Return the inode number of the file at `path`. Raises: FileNotFoundError."""
 
     def truncate(self, handle: int, size: int) -> None:
-        """Set the size."""
+        """Set the size of a file."""
 
     def allocate(self, handle: int, size: int) -> None:
-        """Make the file at least `size` bytes long, zeros where it was shorter, and reserve the room."""
+        """Extend a file with zeros to at least `size` bytes, and allocate the space."""
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file another name, over any that has it."""
+        """Rename a file, replacing any file with the new name."""
 
     def unlink(self, path: str) -> None:
-        """Take a name away."""
+        """Delete a file."""
 
     def listdir(self, path: str) -> list[str]:
-        """The names in a directory, sorted."""
+        """Return the sorted names in a directory."""
 
     def mkdir(self, path: str) -> None:
-        """Make a directory and its parents; one that exists is fine."""
+        """Create a directory and its parents, unless they exist."""
 
     def fsync_dir(self, path: str) -> None:
-        """Return when the names in a directory are on the disk (rule 26)."""
+        """Flush the entries of a directory to disk (invariant 26)."""
 
     def lock(self, handle: int) -> bool:
-        """Take the exclusive lock of a file without waiting; False when another process has it."""
+        """Lock a file exclusively without waiting. Return False if another process holds the lock."""
 
     def nonce(self) -> bytes:
-        """16 bytes that no other journal has."""
+        """Return 16 random bytes to identify a new journal."""
 
 
 class OsStorage:
-    """The real disk: `os` functions and nothing else."""
+    """The real disk: thin wrappers around `os` functions."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
-        """Open for reading and writing, mode 0644 where it is made."""
-        return _open(path, os.O_RDWR | platform.BINARY | (os.O_CREAT if create else 0) | (os.O_EXCL if exclusive else 0))
+        """Open a file for reading and writing. A new file gets mode 0644."""
+        flags = os.O_RDWR | platform.BINARY
+        if create:
+            flags |= os.O_CREAT
+        if exclusive:
+            flags |= os.O_EXCL
+        return _open_with_retry(path, flags)
 
     close = staticmethod(os.close)
     pread = staticmethod(platform.read_at)
@@ -102,66 +109,66 @@ class OsStorage:
     rename = staticmethod(os.replace)
     unlink = staticmethod(os.unlink)
     fdatasync = staticmethod(platform.sync_data)
-    allocate = staticmethod(platform.reserve)  # ENOSPC comes here and not in the middle of a frame
+    allocate = staticmethod(platform.reserve)  # so that ENOSPC is raised here and not in the middle of a frame
 
     def info(self, handle: int) -> FileInfo:
-        """fstat."""
-        return _info(os.fstat(handle))
+        """Return information about an open file."""
+        return _to_file_info(os.fstat(handle))
 
     def info_at(self, path: str) -> FileInfo | None:
-        """stat."""
+        """Return information about the file at `path`, or None if it does not exist."""
         try:
-            return _info(os.stat(path))
+            return _to_file_info(os.stat(path))
         except FileNotFoundError:
             return None
 
     def inode(self, path: str) -> int:
-        """stat, once a round."""
+        """Return a file's inode number. This runs once per round, so it avoids building a `FileInfo`."""
         return os.stat(path).st_ino
 
     def listdir(self, path: str) -> list[str]:
-        """Sorted, so that nothing depends on the directory's own order."""
+        """Return the names in a directory, sorted so that nothing depends on the file system's order."""
         return sorted(os.listdir(path))
 
     def mkdir(self, path: str) -> None:
-        """mkdir -p."""
+        """Create a directory and its parents, unless they exist."""
         os.makedirs(path, exist_ok=True)
 
     def fsync_dir(self, path: str) -> None:
-        """Open the directory, fsync, close."""
-        handle = _open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        """Flush the entries of a directory to disk."""
+        handle = _open_with_retry(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             platform.sync_names(handle)
         finally:
             os.close(handle)
 
     def lock(self, handle: int) -> bool:
-        """The kernel gives it back when the process dies."""
+        """Try to lock a file. The kernel releases the lock when the process dies."""
         return platform.lock(handle)
 
     def nonce(self) -> bytes:
-        """From the kernel."""
+        """Return 16 random bytes from the kernel."""
         return os.urandom(16)
 
 
-def _open(path: str, flags: int) -> int:
-    """Open a file; where the system has no descriptor or memory left, wait for it, as for a slow disk.
+def _open_with_retry(path: str, flags: int) -> int:
+    """Open a file. If the system is out of descriptors or memory, wait and retry, as if the disk were slow.
 
-    Raises: OSError, in such a case after `_PATIENCE` seconds.
+    Raises: OSError; for such a shortage only after `_OPEN_TIMEOUT_SECONDS`.
     """
-    deadline = time.monotonic() + _PATIENCE
+    deadline = time.monotonic() + _OPEN_TIMEOUT_SECONDS
     while True:
         try:
             return os.open(path, flags, 0o644)
         except OSError as error:
             if error.errno not in platform.SHORTAGES or time.monotonic() > deadline:
                 raise
-        time.sleep(_PAUSE)
+        time.sleep(_OPEN_RETRY_SECONDS)
 
 
 @contextmanager
 def disk_errors(path: str) -> Iterator[None]:
-    """Turn an OSError of the block into a DiskError that names the file (rules 24, 25)."""
+    """Turn an OSError in the block into a DiskError that names the file (invariants 24, 25)."""
     try:
         yield
     except OSError as error:
@@ -170,7 +177,7 @@ def disk_errors(path: str) -> Iterator[None]:
 
 @contextmanager
 def opened(storage: Storage, path: str, *, create: bool = False) -> Iterator[int]:
-    """The handle of a file, for the time of the block."""
+    """Open a file for the duration of the block, and yield its handle."""
     handle = storage.open(path, create=create)
     try:
         yield handle
@@ -179,7 +186,7 @@ def opened(storage: Storage, path: str, *, create: bool = False) -> Iterator[int
 
 
 def disk_error(path: str, error: OSError, kind: type[DiskError] = DiskError) -> DiskError:
-    """The error of the disk, and a hint at the solution."""
+    """Convert an OSError into a DiskError with a hint for the user."""
     if error.errno in platform.FULL:
         hint = "Free some disk space and restart the node."
     else:
@@ -188,9 +195,9 @@ def disk_error(path: str, error: OSError, kind: type[DiskError] = DiskError) -> 
 
 
 def check_in_place(storage: Storage, path: str, inode: int, data: bytes, offset: int) -> None:
-    """Check that `path` still leads to the file `inode`, to which `data` was written: nothing can be found again elsewhere.
+    """Check that `path` still refers to the file `inode`. Data written to a removed file would be lost at a restart.
 
-    Some mounts give a file another number now and then, so its content decides.
+    Some mounts change inode numbers, so if the number differs, check that the file has the `data` just written at `offset`.
 
     Raises: JournalGone, OSError.
     """
@@ -210,19 +217,19 @@ def check_in_place(storage: Storage, path: str, inode: int, data: bytes, offset:
 
 
 def write_all(storage: Storage, handle: int, data: Buffer, offset: int) -> None:
-    """Write all of `data`, over short writes too (rule 25).
+    """Write all of `data`, continuing after short writes (invariant 25).
 
     Raises: OSError.
     """
-    done = storage.pwrite(handle, data, offset)
-    if done == len(data):
+    written = storage.pwrite(handle, data, offset)
+    if written == len(data):
         return
     view = memoryview(data)
-    while done < len(view):
-        taken = storage.pwrite(handle, view[done:], offset + done)
-        if taken <= 0:
+    while written < len(view):
+        count = storage.pwrite(handle, view[written:], offset + written)
+        if count <= 0:
             raise OSError(ENOSPC, "the disk accepts no more data")
-        done += taken
+        written += count
 
 
 def write_zeros(storage: Storage, handle: int, start: int, end: int) -> None:
@@ -230,17 +237,17 @@ def write_zeros(storage: Storage, handle: int, start: int, end: int) -> None:
 
     Raises: OSError.
     """
-    for offset in range(start, end, _CHUNK):
-        write_all(storage, handle, bytes(min(_CHUNK, end - offset)), offset)
+    for offset in range(start, end, _ZERO_FILL_BYTES):
+        write_all(storage, handle, bytes(min(_ZERO_FILL_BYTES, end - offset)), offset)
 
 
 def is_unreadable(error: OSError) -> bool:
-    """Whether a failed read means that stored data is lost: a bad sector, or a file that is gone."""
+    """Return whether a failed read means that stored data is lost: a bad sector or a missing file."""
     return error.errno in (EIO, ENOENT)
 
 
 def remove(storage: Storage, path: str) -> None:
-    """Delete a file, if it is there.
+    """Delete a file if it exists.
 
     Raises: OSError.
     """
@@ -249,7 +256,7 @@ def remove(storage: Storage, path: str) -> None:
 
 
 def make_dir(storage: Storage, path: str) -> None:
-    """Make a directory, and its parents, so that a power failure does not take it away again (rule 26).
+    """Create a directory and its parents, and fsync them so that they survive a power failure (invariant 26).
 
     Raises: OSError.
     """
@@ -262,7 +269,7 @@ def make_dir(storage: Storage, path: str) -> None:
 
 
 def create_durably(storage: Storage, directory: str, name: str, data: bytes, size: int = 0) -> int:
-    """Make the file `name` with `data` (and room for `size` bytes) so that it exists whole or not at all (rule 26).
+    """Create a file with `data` and at least `size` bytes, atomically and durably (invariant 26).
 
     Returns: the open handle. Raises: OSError.
     """
@@ -271,7 +278,7 @@ def create_durably(storage: Storage, directory: str, name: str, data: bytes, siz
 
 
 def prepare(storage: Storage, directory: str, name: str, size: int) -> int:
-    """Reserve room for a new file, which has no name yet; a failure leaves nothing that takes any.
+    """Create `name`.tmp and allocate `size` bytes for it. If that fails, the space is released.
 
     Returns: the open handle. Raises: OSError.
     """
@@ -291,9 +298,9 @@ def prepare(storage: Storage, directory: str, name: str, size: int) -> int:
 
 
 def publish(storage: Storage, handle: int, directory: str, name: str, data: bytes) -> int:
-    """Write `data` to a file from `prepare`, and give it its name.
+    """Write `data` to a file from `create_temp_file`, fsync it and rename it to `name`.
 
-    Returns: the same handle. Raises: OSError, and closes it.
+    Returns: the same handle. Raises: OSError, after closing the handle.
     """
     try:
         write_all(storage, handle, data, 0)
@@ -306,5 +313,5 @@ def publish(storage: Storage, handle: int, directory: str, name: str, data: byte
     return handle
 
 
-def _info(stat: os.stat_result) -> FileInfo:
-    return _new_info((stat.st_size, (stat.st_dev, stat.st_ino), stat.st_nlink))
+def _to_file_info(status: os.stat_result) -> FileInfo:
+    return _new_info((status.st_size, (status.st_dev, status.st_ino), status.st_nlink))

@@ -1,1 +1,1 @@
-"""Builds the journals of a new cluster from what is left of one that has lost its majority (rules 110 to 112)."""
+"""Builds a new cluster's journals from what is left of one that has lost its majority (invariants 110 to 112)."""

@@ -19,7 +19,7 @@ TEXT_SESSION = "recovered-text"  # for lines of the text protocol, whose session
 
 _BLOCK = re.compile(rb"Container (\d{1,2}) \nMensagem: ([^\n]*)\n")
 _DETAILS = re.compile(rf"client ({SESSION}) time: ([0-9]{{1,16}}) - message: ")
-_FIRST_READ = 4096
+_FIRST_READ_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class OldFile:
 
         Raises: OSError.
         """
-        size = _FIRST_READ
+        size = _FIRST_READ_BYTES
         while True:
             data = self.read(offset, size)
             end = data.find(b"\n" + SEPARATOR)
@@ -54,7 +54,7 @@ class OldFile:
             size *= 4
 
     def contradicts(self, round_: Round) -> bool:
-        """Whether the file has other text where this round belongs. Zeros are left by a power cut, and say nothing.
+        """Return whether the file has other text at this round's offset. Zeros, as left by a power failure, are ignored.
 
         Raises: OSError.
         """
@@ -63,17 +63,17 @@ class OldFile:
 
 
 def longest_continuation(files: Iterable[OldFile], last_decided: Round) -> OldFile | None:
-    """Return the longest file that has this round, and so belongs to the same log.
+    """Return the longest file that contains this round, and so belongs to the same log.
 
     Raises: OSError.
     """
     expected = rendered(last_decided)
-    fitting = [file for file in files if file.read(last_decided.offset, last_decided.size) == expected]
-    return max(fitting, key=lambda file: file.size, default=None)
+    matching = [file for file in files if file.read(last_decided.offset, last_decided.size) == expected]
+    return max(matching, key=lambda file: file.size, default=None)
 
 
 def read_hashed(files: Iterable[OldFile], part: Stretch) -> tuple[bytes, bool]:
-    """Return a part of the file from a copy that matches its hash, or else the longest version; and whether it matches.
+    """Return a range of the file and whether it matches its hash. If no copy matches, return the longest version.
 
     Raises: OSError.
     """
@@ -89,33 +89,36 @@ def read_hashed(files: Iterable[OldFile], part: Stretch) -> tuple[bytes, bool]:
 def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[Message]:
     """Return the messages of the well-formed blocks at the start of `data`.
 
-    A session has no gaps (rule 36), so each block has the number after the one before.
+    A session has no gaps (invariant 36), so each block gets its session's next sequence number.
     """
     messages = []
     counts: Counter[str] = Counter()
     offset = 0
     while (block := _BLOCK.match(data, offset)) is not None:
         body = block[2].decode(errors="surrogateescape")
-        if int(block[1]) >= MAX_NODES or CONTROL.search(body):
+        node = int(block[1])
+        if node >= MAX_NODES or CONTROL.search(body):
             break
-        session, time = _session_and_time(body)
+        session, time = _parse_session_and_time(body)
         counts[session] += 1
-        messages.append(Message(time, int(block[1]), session, last_seq(session) + counts[session], block[0]))
+        seq = last_seq(session) + counts[session]
+        messages.append(Message(time, node, session, seq, block[0]))
         offset = block.end()
-    return _in_order(messages)
+    return _with_ascending_keys(messages)
 
 
-def _session_and_time(body: str) -> tuple[str, int]:
+def _parse_session_and_time(body: str) -> tuple[str, int]:
     details = _DETAILS.match(body)
     if details is None:
         return TEXT_SESSION, 0
     return details[1], min(int(details[2]), MAX_TIME)
 
 
-def _in_order(messages: Sequence[Message]) -> list[Message]:
-    """Make sure that the messages are sorted, or a node that joins later would refuse their round (rule 50).
+def _with_ascending_keys(messages: Sequence[Message]) -> list[Message]:
+    """Give the messages ascending sort keys, or a node that joins later would reject their round (invariant 50).
 
-    The sort keys of the text protocol are not all in the file. Positions serve as well, and the blocks stay as they are.
+    The file does not have the times of messages in the text protocol. Their positions are used instead; the blocks do not
+    change.
     """
     if list(messages) == sorted(messages):
         return list(messages)

@@ -1,4 +1,4 @@
-"""Writes a salvaged log as the journals and the file of a new cluster, whose members replace the old ones (rule 111)."""
+"""Writes a salvaged log as the journals and the file of a new cluster, whose members replace the old ones (invariant 111)."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.salvage import LogSink, Salvage
 from node_runtime.recovery.survivors import Survivor
 
-_FRAME_BYTES = 256 * 1024  # of rounds that are written and fsynced at once
-_NO_JOURNAL = b"\xff" * len(ANY_JOURNAL)  # of a member that only stands in a list for a few rounds
+_FRAME_BYTES = 256 * 1024  # bytes of rounds that are written and fsynced at once
+_NO_JOURNAL = b"\xff" * len(ANY_JOURNAL)  # the journal identity of a placeholder member
 
 
 @dataclass(frozen=True, slots=True)
 class NewNode:
     """A member of the new cluster. Its journal is written to `config.data_dir`, which has to be empty.
 
-    `address` is where its peers reach it, unless the log says so. `old_key` is the hash of its predecessor's TLS key.
+    `address` is where its peers reach it, unless the log has one. `old_key` is the hash of its predecessor's TLS key.
     """
 
     storage: Storage
@@ -46,7 +46,7 @@ class Rebuilt:
     identities: Mapping[int, bytes]
 
 
-class _Writer(LogSink):
+class _JournalWriter(LogSink):
     """Writes the same rounds to all journals, and their text to one file."""
 
     def __init__(self, journals: Sequence[Journal], storage: Storage, handle: int) -> None:
@@ -54,31 +54,31 @@ class _Writer(LogSink):
         self._storage = storage
         self._handle = handle
         self._rounds: list[Round] = []
-        self._size = 0
+        self._buffered_bytes = 0
 
     def write_file(self, offset: int, data: bytes) -> None:
         write_all(self._storage, self._handle, data, offset)
 
     def start_at(self, base: Checkpoint, sessions: Iterable[bytes]) -> None:
         head = encode_head(base, self._journals[0].checkpoints.tag)
-        content = hashlib.sha256()
+        hasher = hashlib.sha256()
         offset = 0
         for data in chain([head], sessions):
-            content.update(data)
+            hasher.update(data)
             for journal in self._journals:
                 journal.checkpoints.write_draft(FETCHED, offset, data)
             offset += len(data)
         for journal in self._journals:
             files = journal.checkpoints
-            files.write_draft(FETCHED, offset, seal(content))
+            files.write_draft(FETCHED, offset, seal(hasher))
             draft = files.examine(f"{files.directory}/{FETCHED}")
             assert draft is not None, "the checkpoint was sealed just now"
             journal.install(draft)
 
     def add_round(self, round_: Round) -> None:
         self._rounds.append(round_)
-        self._size += len(round_.encoded)
-        if self._size >= _FRAME_BYTES:
+        self._buffered_bytes += len(round_.encoded)
+        if self._buffered_bytes >= _FRAME_BYTES:
             self.flush()
 
     def flush(self) -> None:
@@ -88,20 +88,20 @@ class _Writer(LogSink):
             for journal in self._journals:
                 journal.append(self._rounds[0].index - 1, self._rounds, last, last)
         self._rounds = []
-        self._size = 0
+        self._buffered_bytes = 0
 
 
 def rebuild(
     survivor: Survivor | None, files: Sequence[OldFile], nodes: Sequence[NewNode], storage: Storage, output: str
 ) -> Rebuilt:
-    """Write the journals of `nodes`, and the file that belongs to them to `output`. All is durable on return.
+    """Write the journals of `nodes`, and the matching file to `output`. Everything is durable on return.
 
     Raises: NodeError, OSError.
     """
     with ExitStack() as stack:
         journals = {node.config.node: stack.enter_context(closing(_create_journal(node))) for node in nodes}
         handle = stack.enter_context(opened(storage, output, create=True))
-        writer = _Writer(list(journals.values()), storage, handle)
+        writer = _JournalWriter(list(journals.values()), storage, handle)
         salvage = Salvage(files, writer)
         salvage.run(survivor, nodes[0].config.policy)
         identities = {node: journal.identity for node, journal in journals.items()}
@@ -111,9 +111,9 @@ def rebuild(
         storage.fsync_dir(os.path.dirname(output))
         for journal in journals.values():
             journal.save_state(HardState(salvage.log.last.term))
-    for node in nodes:  # otherwise damage could pass for a torn write after a power cut (rule 21)
-        with opened(node.storage, f"{node.config.data_dir}/{PROMISED_NAME}") as promised:
-            node.storage.fdatasync(promised)
+    for node in nodes:  # fsync the watermarks, or later damage could be mistaken for a torn write (invariant 21)
+        with opened(node.storage, f"{node.config.data_dir}/{PROMISED_NAME}") as watermark:
+            node.storage.fdatasync(watermark)
     return Rebuilt(salvage, identities)
 
 
@@ -129,7 +129,8 @@ def _replace_members(salvage: Salvage, nodes: Sequence[NewNode], identities: Map
     """Append the rounds that lead from the old members to the new ones, and that expel the old keys."""
     log = salvage.log
     term = log.last.term + 1
-    old = log.members or tuple([Member(node, ANY_JOURNAL, True) for node in sorted(nodes[0].config.peers)])
+    initial_members = tuple([Member(node_id, ANY_JOURNAL, True) for node_id in sorted(nodes[0].config.peers)])
+    old = log.members or initial_members
     addresses = {member.seat: member.address for member in old}
     new = []
     for node in nodes:
@@ -143,11 +144,11 @@ def _replace_members(salvage: Salvage, nodes: Sequence[NewNode], identities: Map
 
 
 def member_lists(old: Sequence[Member], new: Sequence[Member]) -> Iterator[tuple[Member, ...]]:
-    """Yield lists that lead from `old` to `new`, one voter at a time: a node that joins later checks that (rule 79)."""
+    """Yield member lists from `old` to `new` that differ by one voter each, which later nodes verify (invariant 79)."""
     voters = {member.seat: member for member in old if member.voter}
-    if len(voters) == 1:  # a list is never empty, so the only voter needs company before it can leave
-        spare = int(0 in voters)
-        voters[spare] = Member(spare, _NO_JOURNAL, True)
+    if len(voters) == 1:  # a list must not be empty, so add a placeholder before the only voter leaves
+        placeholder = 1 if 0 in voters else 0
+        voters[placeholder] = Member(placeholder, _NO_JOURNAL, True)
         yield tuple(sorted(voters.values()))
     for member in new:
         if voters.pop(member.seat, None) is not None:

@@ -1,7 +1,7 @@
-"""Puts together the longest log that the surviving journals and copies of the file support (rule 110).
+"""Assembles the longest log that the surviving journals and copies of the file support (invariant 110).
 
-It has, in this order: the decided rounds of the furthest journal; its undecided rounds, as far as the file does not contradict
-them; and the blocks that only the file has, since nothing is written before it is decided.
+The log consists of the decided rounds of the most up-to-date journal, then its undecided rounds as far as the file does not
+contradict them, then the blocks that only the file has. Those were decided, since nothing is written before it is decided.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ class LogSink(Protocol):
     """Receives the salvaged log. These defaults discard it, for a report that changes nothing."""
 
     def write_file(self, offset: int, data: bytes) -> None:
-        """Take the next bytes of the file."""
+        """Receive the next bytes of the file."""
         return
 
     def start_at(self, base: Checkpoint, sessions: Iterable[bytes]) -> None:
-        """Take the checkpoint with which a compacted log begins."""
+        """Receive the checkpoint with which a compacted log begins."""
         return
 
     def add_round(self, round_: Round) -> None:
-        """Take the next round."""
+        """Receive the next round."""
         return
 
 
@@ -47,13 +47,13 @@ class Salvage:
         self._files = files
         self._sink = sink
         self.log = Log(lambda _first, _size: ())
-        self.undecided = 0  # messages that are kept although nobody knows whether they were decided
-        self.overruled = 0  # undecided messages in whose place the file has others
+        self.undecided = 0  # messages that are kept although it is unknown whether they were decided
+        self.overruled = 0  # undecided messages that are dropped because the file has others at their offset
         self.from_file = 0  # messages that no surviving journal has
         self.damaged: list[range] = []  # compacted bytes that match their hash in no copy
 
     def run(self, survivor: Survivor | None, policy: Policy) -> None:
-        """Read the furthest journal, if there is one, and then the rest of the file.
+        """Read the most up-to-date journal, if there is one, and then the rest of the file.
 
         Raises: SharedFileError if no copy has the bytes that a compacted journal has deleted; JournalError, OSError.
         """
@@ -77,21 +77,21 @@ class Salvage:
         self._sink.add_round(round_)
 
     def _start_at(self, checkpoints: CheckpointFiles, base: CheckpointFile) -> None:
-        for part in base.checkpoint.stretches():
-            data, is_intact = read_hashed(self._files, part)
-            if len(data) < part.end - part.start:
+        for file_range in base.checkpoint.stretches():
+            data, is_intact = read_hashed(self._files, file_range)
+            if len(data) < file_range.end - file_range.start:
                 raise SharedFileError(
                     f"the journals are compacted up to byte {base.round.end:,}, and no copy of the file goes beyond byte"
-                    f" {part.start + len(data):,}"
+                    f" {file_range.start + len(data):,}"
                 )
             if not is_intact:
-                self.damaged.append(range(part.start, part.end))
-            self._sink.write_file(part.start, data)
+                self.damaged.append(range(file_range.start, file_range.end))
+            self._sink.write_file(file_range.start, data)
         self.log.start_at(base.checkpoint, checkpoints.sessions(base), base.round)
         self._sink.start_at(base.checkpoint, checkpoints.sessions(base))
 
     def _add_undecided(self, rounds: Sequence[Round], file: OldFile | None) -> None:
-        """Keep these rounds: the lost nodes may have decided and acknowledged them."""
+        """Keep undecided rounds unless the file contradicts them: the lost nodes may have acknowledged them."""
         for position, round_ in enumerate(rounds):
             if file is not None and file.contradicts(round_):
                 self.overruled = sum(later.count for later in rounds[position:])

@@ -65,7 +65,7 @@ class OldJournal:
 
 
 def old_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
-    """Describe a journal on this machine's disk."""
+    """Return an `OldJournal` on this machine's disk."""
     return OldJournal(LOCAL_DISK, Owner(tag, node), data_dir, state_dir)
 
 
@@ -88,13 +88,13 @@ class Survivor:
         return self.journal.owner.node
 
     def add_round(self, round_: Round) -> None:
-        """Note the next round of the log."""
+        """Record the next round of the log."""
         self.last = round_
         if round_.members:
             self.members = round_.members
 
     def add_decided(self, round_: Round) -> None:
-        """Note the next round of the log, which is decided."""
+        """Record the next round of the log, which is decided."""
         self.add_round(round_)
         if round_.size:
             self.last_decided = round_
@@ -110,7 +110,7 @@ def examine(journal: OldJournal) -> Survivor:
         if journal.storage.info_at(journal.directory) is None:
             return replace(survivor, problem="its journal is gone")
         survivor = _read_rounds(journal)
-        _check_vote(survivor)
+        _check_can_vote(survivor)
     except NewerFormatError:
         raise
     except (JournalError, OSError) as error:
@@ -129,8 +129,8 @@ def _read_rounds(journal: OldJournal) -> Survivor:
     return survivor
 
 
-def _check_vote(survivor: Survivor) -> None:
-    """Judge the journal as its node would at a start.
+def _check_can_vote(survivor: Survivor) -> None:
+    """Run the checks that the node would run at startup.
 
     Raises: JournalError if the node could not vote; OSError.
     """
@@ -143,7 +143,7 @@ def _check_vote(survivor: Survivor) -> None:
         raise JournalError("its state file is damaged")
     survivor.identity = slot.identity
     survivor.is_first_member = slot.members is None or survivor.node in slot.members
-    scan = Scan(storage, journal.directory, journal.owner, _read_promised(journal), _ignore_frame)
+    scan = Scan(storage, journal.directory, journal.owner, _read_watermark(journal), _ignore_frame)
     files = CheckpointFiles(storage, journal.directory, journal.owner.tag)
     end = scan.replay_from(files, None, is_compacted=slot.is_compacted)
     if slot.state.recovering or end is None or scan.verdict(end) is Tail.ROT:
@@ -152,7 +152,7 @@ def _check_vote(survivor: Survivor) -> None:
         raise JournalError("its state file is older than its journal")
 
 
-def _read_promised(journal: OldJournal) -> int | None:
+def _read_watermark(journal: OldJournal) -> int | None:
     path = f"{journal.state_dir}/{PROMISED_NAME}"
     if journal.storage.info_at(path) is None:
         return None
@@ -165,7 +165,7 @@ def _ignore_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
 
 
 def furthest(survivors: Iterable[Survivor]) -> Survivor | None:
-    """Return the journal that would win an election among these: the latest term, then the most rounds (rule 110)."""
+    """Return the journal that would win an election among these: the latest term, then the most rounds (invariant 110)."""
     readable = [survivor for survivor in survivors if survivor.is_readable]
     return max(readable, key=lambda survivor: (survivor.last.term, survivor.last.index), default=None)
 
@@ -179,23 +179,28 @@ class Quorum:
 
     @property
     def is_reached(self) -> bool:
-        """Whether the old cluster can still decide, so that it must not be recovered (rule 112)."""
+        """Whether the old cluster can still decide, so that it must not be recovered (invariant 112)."""
         return len(self.able) >= majority(len(self.voters))
 
 
 def count_voters(survivors: Sequence[Survivor], first_members: Collection[int]) -> Quorum:
-    """Count the survivors that are voters, with their present journals, in the list of the likeliest leader."""
+    """Count the voters in the member list of the most likely leader, and those whose journals are intact."""
     intact = {survivor.node: survivor for survivor in survivors if not survivor.problem}
     leader = furthest(intact.values()) or furthest(survivors)
     members = tuple([Member(node, ANY_JOURNAL, True) for node in sorted(first_members)])
     if leader is not None and leader.members:
         members = leader.members
     voters = [member for member in members if member.voter]
-    able = [member.seat for member in voters if member.seat in intact and _is_member(intact[member.seat], member)]
-    return Quorum(tuple([member.seat for member in voters]), tuple(able))
+    able = []
+    for voter in voters:
+        survivor = intact.get(voter.seat)
+        if survivor is not None and _is_member(survivor, voter):
+            able.append(voter.seat)
+    return Quorum(tuple([voter.seat for voter in voters]), tuple(able))
 
 
 def _is_member(survivor: Survivor, member: Member) -> bool:
+    """Return whether a survivor has the journal that the member list expects of it."""
     if member.journal == ANY_JOURNAL:
         return survivor.is_first_member
     return member.journal == survivor.identity

@@ -57,7 +57,7 @@ def test_rule_01_term_and_vote_survive(bench):
 def test_rule_05_a_term_never_decreases(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(3, 1))
-    with pytest.raises(AssertionError, match="rule 5"):
+    with pytest.raises(AssertionError, match="invariant 5"):
         journal.save_state(HardState(2, 1))
 
 
@@ -65,7 +65,7 @@ def test_rule_22_a_gap_in_the_journal_is_rejected(bench):
     rounds = make_rounds(3)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.append(0, rounds[:1], 0, 0)
-    with pytest.raises(JournalError, match="rule 22"):
+    with pytest.raises(JournalError, match="invariant 22"):
         journal.append(2, rounds[2:], 0, 0)
 
 
@@ -277,7 +277,7 @@ def test_a_valid_frame_after_a_gap_stops_replay(bench):
     rounds = make_rounds(4)
     end = fill(bench.mount(), bench.root, rounds[:2])[-1]
     plant(bench, encode_frame(Owner(TAG, 0).seed, 3, 0, 0, 3, 1, pack_rounds(rounds[3:])), end)
-    with pytest.raises(JournalError, match="rule 22"):
+    with pytest.raises(JournalError, match="invariant 22"):
         open_journal(bench.mount(), bench.root)
 
 

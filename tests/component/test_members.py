@@ -33,7 +33,7 @@ def opened(directory: Path, members: int, port: int = 6000, node: int = 1) -> Co
 
 def refused(directory: Path, members: int) -> None:
     """The node does not start with so many members, and says what to do."""
-    with pytest.raises(JournalError, match=r"cluster of the nodes 0, 1, 2 \(rule 64\).*list the same nodes in PEERS"):
+    with pytest.raises(JournalError, match=r"cluster of the nodes 0, 1, 2\..*list the same nodes in PEERS"):
         opened(directory, members)
 
 

@@ -41,16 +41,18 @@ MUTANTS = (
         "term said before it is saved",
         "1",
         "effects.py",
-        "        state_us = self._save(out.state[-1]) if out.state else 0\n        if out.early:",
-        "        self._send(out.early)\n        state_us = self._save(out.state[-1]) if out.state else 0\n        if False:",
+        "        state_us = self._save_state(output.state[-1]) if output.state else 0\n        if output.early:",
+        "        self._send(output.early)\n"
+        "        state_us = self._save_state(output.state[-1]) if output.state else 0\n"
+        "        if False:",
         (DUTIES,),
     ),
     Mutant(
         "vote said before the journal has it",
         "1",
         "effects.py",
-        "            self._outside.flush()  #",
-        "            self._send(out.replies)\n            out.replies.clear()\n            self._outside.flush()  #",
+        "            self._driver.flush()  #",
+        "            self._send(output.replies)\n            output.replies.clear()\n            self._driver.flush()  #",
         (DUTIES,),
     ),
     Mutant(
