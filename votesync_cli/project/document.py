@@ -52,7 +52,12 @@ class Document:
     @property
     def unset_variables(self) -> dict[str, tuple[str, int]]:
         """The variables that are used without a default and are not set, each with a file and a line that use it."""
-        return {name: (part.name, part.find(path)[1]) for part in self._parts for name, path in part.unset.items()}
+        locations = {}
+        for part in self._parts:
+            for name, path in part.unset.items():
+                _, line = part.find(path)
+                locations[name] = part.name, line
+        return locations
 
     @property
     def settings(self) -> Mapping[str, Any]:

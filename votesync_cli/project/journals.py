@@ -37,7 +37,9 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
     output = project.output
     fresh = [node for node in project.nodes if _is_fresh(node)]
     down = "`votesync down`, then " if up else ""
-    if output.is_file() and output.stat().st_size > 0 and not marked_nodes and len(fresh) == len(project.nodes):
+    has_output = output.is_file() and output.stat().st_size > 0
+    has_journals = len(fresh) < len(project.nodes)
+    if has_output and not marked_nodes and not has_journals:
         raise CheckFailed(
             f"{output} was not written by this cluster, or its journals were taken away.",
             f"Bring .votesync back (`git stash pop`, a backup). Or continue the file with `votesync recover`. Or run"
@@ -59,7 +61,7 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
             f"Restore it under .votesync/data, or {remedy}",
         )
     members = _recorded_member_count(project)
-    if members is not None and members != len(project.nodes) and len(fresh) < len(project.nodes) and not project.has_changed:
+    if members is not None and members != len(project.nodes) and has_journals and not project.has_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
             f"Use --nodes {members}, or run {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",

@@ -86,7 +86,7 @@ class ClusterSpec(Tunables):
         False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"
     )
     keep: Literal["all", "recent"] = _option(
-        "all", "--keep", "Keep whole journals (all), or delete what is behind a checkpoint (recent, needs --copies)"
+        "all", "--keep", "Keep whole journals (all), or delete what is older than a checkpoint (recent, needs --copies)"
     )
     node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
@@ -126,6 +126,7 @@ class ClusterSpec(Tunables):
         try:
             NodeConfig.from_env(self.node_environment(0))
         except ConfigError as error:
+            # The node's error names variables, which users know as options.
             expected = _VARIABLE.sub(lambda name: f"{flag_of(name[0])} ({getattr(self, name[0].lower()):g})", error.takes)
             raise UsageError(
                 f"{flag_of(error.variable)} cannot be {_format_value(error.got)}.", f"It must be {expected}."
@@ -148,7 +149,7 @@ class ClusterSpec(Tunables):
 
     @property
     def is_secured(self) -> bool:
-        """Whether nodes speak TLS, and clients have to show a token."""
+        """Whether nodes speak TLS, and clients must present a token."""
         return self.tls or not (self.insecure or self._is_local)
 
     @property

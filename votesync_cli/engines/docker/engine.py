@@ -101,7 +101,8 @@ class DockerEngine(Engine):
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
             )
-        compose_hash = next(iter(self._get_compose_hashes(project, service.name)), service.config_hash)
+        hashes = self._get_compose_hashes(project, service.name)
+        compose_hash = hashes[0] if hashes else service.config_hash
         request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
         name = labels.container_name(project, service)
         if self._list_containers(project, [service.name]):

@@ -246,7 +246,7 @@ class ContainerLogs:
                 yield item
 
     def _read(self, source: Source) -> None:
-        """Read on from the last known line until the container has ended, then read the rest without following."""
+        """Follow a container's log from the last known line until it exits, then read the rest without following."""
         try:
             while not self._stop.is_set():
                 is_running = self._sources.get(source, False)
@@ -265,7 +265,7 @@ class ContainerLogs:
         return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
 
     def _put(self, item: LogLine | VotesyncError) -> None:
-        """Queue a line; waits while nobody consumes any."""
+        """Queue a line. Block while the queue is full, unless reading has stopped."""
         while not self._stop.is_set():
             with contextlib.suppress(queue.Full):
                 self._queue.put(item, timeout=0.25)

@@ -113,7 +113,7 @@ class _Tunnel:
 
     def _copy_answers(self) -> None:
         answers = cast("io.BufferedReader", self._process.stdout)
-        with contextlib.suppress(OSError), answers:  # nobody reads any more
+        with contextlib.suppress(OSError), answers:  # the socket was closed
             while data := answers.read1(_CHUNK):
                 self._far_end.sendall(data)
         self._await_exit()
@@ -137,7 +137,7 @@ class _Tunnel:
 
 
 class _Connection(urllib3.connection.HTTPConnection):
-    """An HTTP connection through a tunnel, which reports what ssh said if the tunnel fails."""
+    """An HTTP connection through a tunnel, which reports ssh's error message if the tunnel fails."""
 
     def __init__(self, address: str, command: Sequence[str]) -> None:
         super().__init__("localhost")

@@ -124,7 +124,9 @@ class SwarmEngine(Engine):
         host = labels.host_of(project, service.name, self.manager.hosts())
         if host is None:
             raise EnvironmentFault(f"No host is assigned to {service.name}.", "See `docker node ls`.")
-        port = self.manager.first_port(project) + service.id + (_CLIENT_PORT_OFFSET if service.role == "client" else 0)
+        port = self.manager.first_port(project) + service.id
+        if service.role == "client":
+            port += _CLIENT_PORT_OFFSET
         label = host.labels[labels.place_label(project, service.name)]
         location = Placement(label, port, self.manager.network(project), authority_of(project).fingerprint)
         run = secrets.token_hex(4)
@@ -177,7 +179,9 @@ class SwarmEngine(Engine):
         """Stop a service before its removal, and copy the histories that exist only in its volume."""
         self.stop(project, name, 5.0)
         with self.supervisors.link(project, name) as link:
-            for file in mirror.remote_files(link) if project.services else ():
+            if not project.services:  # without a valid compose file, the target directory is unknown
+                return
+            for file in mirror.remote_files(link):
                 if mirror.is_history(file.name):
                     mirror.fetch(link, file, project.shared_dir / file.name.removeprefix("shared/"))
 

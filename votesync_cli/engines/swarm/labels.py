@@ -46,14 +46,14 @@ class Host:
         reported = str(status.get("Addr") or "")
         if reported in {"", "0.0.0.0", "127.0.0.1"}:  # the leading manager does not report its own address here
             reported = str(manager.get("Addr") or "").rpartition(":")[0].strip("[]")
+        is_active = status.get("State") == "ready" and spec.get("Availability") == "active"
+        is_reachable = manager.get("Reachability") != "unreachable"  # the managers notice this long before the state changes
         return cls(
             id=str(node["ID"]),
-            name=str((node.get("Description") or {}).get("Hostname") or node["ID"]),  # it has none while it joins
+            name=str((node.get("Description") or {}).get("Hostname") or node["ID"]),  # it has no name while it joins
             address=str(labels.get(ADDRESS) or reported),
             joined=reported,
-            is_ready=status.get("State") == "ready"
-            and spec.get("Availability") == "active"
-            and manager.get("Reachability") != "unreachable",  # managers notice that long before the swarm does
+            is_ready=is_active and is_reachable,
             is_manager=spec.get("Role") == "manager",
             labels=labels,
             is_unknown=status.get("State") == "unknown",
