@@ -1,1 +1,1 @@
-"""The formats of everything that is sent and stored. The command line uses the same code."""
+"""The formats of everything that is sent or stored. The command line uses the same code."""

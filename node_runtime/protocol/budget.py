@@ -1,6 +1,6 @@
-"""How many bytes each queue of a node may hold. Together they are what a node needs (docs/RELIABILITY.md, "Memory").
+"""The memory budget of a node: how many bytes each of its queues may hold (docs/RELIABILITY.md, "Memory").
 
-What comes when a queue is full waits in the sender's, by TCP's backpressure, or gets an answer that says to try again.
+When a queue is full, TCP's backpressure keeps further data at the sender, or the client is told to try again.
 """
 
 from __future__ import annotations
@@ -12,31 +12,31 @@ from node_runtime.protocol.messages import Message
 
 MIB = 1024 * 1024
 
-MESSAGE = 320  # what a waiting message takes beside its text
+MESSAGE = 320  # the overhead of a pending message, in addition to its block
 
 PROCESS = 40 * MIB  # Python, the node's code, and its buffers
-CONNECTION = 12 * 1024  # a client without a request
-INBOXES = 16 * MIB  # requests of all clients that were read and wait: for their turn, or for their other half
-REPLIES = 16 * MIB  # answers that clients leave unread
+CONNECTION = 12 * 1024  # an idle client connection
+INBOXES = 16 * MIB  # requests of all clients that have been received, and are incomplete or not processed yet
+REPLIES = 16 * MIB  # replies that clients have not read yet
 READERS = REPLIES // 2  # the part of these that slow readers of the log may hold
 READ_CHUNK = 32 * 1024  # bytes of the file in one reply to a reader; the longest block fits
-GATHERED = 32 * MIB  # messages that wait on any node: each may have an equal part, for the leader gathers them all
-SEARCHED = 4 * MIB  # old messages that clients repeat, while the log is searched for them
-INDEX = 8 * MIB  # what these searches have learned
+GATHERED = 32 * MIB  # pending messages of the whole cluster; the leader collects them all, so each node gets an equal share
+SEARCHED = 4 * MIB  # old messages that clients have sent again, while the log is searched for them
+INDEX = 8 * MIB  # the summaries of the log that these searches cache
 UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file
-KEPT = 4 * MIB  # the newest rounds of those that are
-CHECKPOINTS = 24 * MIB  # a stretch of the file that is being fetched, and the sessions that the next checkpoint adds
-LINK = 4 * MIB  # frames that wait on a connection to a peer; there are two
-INBOUND = 2 * MIB  # a frame that a peer is sending, and what it holds
+KEPT = 4 * MIB  # recent rounds that are decided and in the file
+CHECKPOINTS = 24 * MIB  # a range of the file that is being fetched, and the sessions that the next checkpoint adds
+LINK = 4 * MIB  # frames waiting to be sent on one connection; there are two connections to each peer
+INBOUND = 2 * MIB  # a frame that is being received from a peer, and its decoded content
 
 
 def share(nodes: int) -> int:
-    """The bytes of messages that may wait on each of so many nodes."""
+    """Return how many bytes of pending messages each node of a cluster of this size may hold."""
     return GATHERED // max(nodes, 1)
 
 
 def needed(nodes: int, clients: int) -> int:
-    """What a node of a cluster of this size needs at most, without the table of sessions (24 bytes each)."""
+    """Return the maximum memory use of a node, not counting the session table (24 bytes per session)."""
     queues = INBOXES + REPLIES + GATHERED + SEARCHED + INDEX + UNWRITTEN + KEPT + CHECKPOINTS
     return PROCESS + clients * CONNECTION + queues + (2 * LINK + INBOUND) * (nodes - 1)
 
@@ -45,6 +45,6 @@ _block_of = attrgetter("block")
 
 
 def size_of(messages: Iterable[Message]) -> int:
-    """What waiting messages count for."""
+    """Return the memory that pending messages use, including their overhead."""
     sizes = list(map(len, map(_block_of, messages)))
     return sum(sizes) + MESSAGE * len(sizes)

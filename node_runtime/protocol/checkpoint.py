@@ -1,6 +1,7 @@
-"""A checkpoint: all that a node needs to know of the log up to one decided round, and its bytes (docs/CHECKPOINTS.md).
+"""The format of a checkpoint: everything that a node needs to know about the log up to one decided round (docs/CHECKPOINTS.md).
 
-It follows from the log alone, so every node makes the same bytes (rule 90): a head, the sessions, and a seal.
+A checkpoint consists of a head, the sessions, and a seal (a hash of both). It depends only on the log, so every node writes the
+same bytes (invariant 90).
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from node_runtime.protocol.round_codec import pack_rounds, unpack_rounds
 
 CHECKPOINT_VERSION = 1
 _MAGIC = b"VSCP"
-_END = b"VSND"  # so a sealed file never ends in a zero, which recorded runs leave out
-_STRETCH = struct.Struct("<QQ32s")  # last round, end in the file, SHA-256
-HEADER = struct.Struct("<4sH8sIQQ")  # magic, version, cluster tag, number of rounds, bytes of rounds, bytes of stretches
+_END = b"VSND"  # so that a sealed file never ends in a zero byte; recorded runs omit trailing zeros
+_RANGE = struct.Struct("<QQ32s")  # last round, end in the file, SHA-256
+HEADER = struct.Struct("<4sH8sIQQ")  # magic, version, cluster tag, number of rounds, bytes of rounds, bytes of hashes
 SEAL_BYTES = 32 + len(_END)
 
 
 class Stretch(NamedTuple):
-    """Bytes [start, end) of the file, from one checkpoint to the next, as the rounds up to `last` have them."""
+    """The bytes [start, end) of the file between two checkpoints, and their hash. `last` is the last round in them."""
 
     start: int
     end: int
@@ -33,52 +34,55 @@ class Stretch(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """The head of a checkpoint. The sessions are never in memory as a whole, for there may be millions."""
+    """The head of a checkpoint. The sessions are not part of it, because there may be too many to hold in memory at once."""
 
     round: Round
     changes: tuple[Round, ...]  # all rounds that list members
-    hashes: bytes  # the stretches, packed: a year of heavy use has 200,000
+    hashes: bytes  # the hashed ranges of the file, packed, because a year of heavy use produces 200,000
 
     @property
     def stretch_count(self) -> int:
-        """How many stretches the file has up to here."""
-        return len(self.hashes) // _STRETCH.size
+        """The number of hashed ranges in the file up to this checkpoint."""
+        return len(self.hashes) // _RANGE.size
 
     def stretch(self, number: int) -> Stretch:
-        """One stretch, counted from 0."""
-        last, end, sha256 = _STRETCH.unpack_from(self.hashes, number * _STRETCH.size)
-        start = _STRETCH.unpack_from(self.hashes, (number - 1) * _STRETCH.size)[1] if number else 0
+        """Return one hashed range, counting from 0."""
+        last, end, sha256 = _RANGE.unpack_from(self.hashes, number * _RANGE.size)
+        start = 0
+        if number:
+            _, start, _ = _RANGE.unpack_from(self.hashes, (number - 1) * _RANGE.size)  # the end of the previous range
         return Stretch(start, end, last, sha256)
 
     def stretches(self, offset: int = 0) -> Iterator[Stretch]:
-        """The stretch that holds the byte at `offset`, and all later ones."""
+        """Iterate over the hashed range that contains the byte at `offset`, and all later ones."""
         numbers = range(self.stretch_count)
-        return map(self.stretch, numbers[bisect_right(numbers, offset, key=lambda number: self.stretch(number).end) :])
+        first = bisect_right(numbers, offset, key=lambda number: self.stretch(number).end)
+        return map(self.stretch, numbers[first:])
 
     def followed_by(self, round_: Round, changes: list[Round], sha256: bytes) -> Checkpoint:
-        """The next checkpoint, given the changes of members and the hash of the file since this one."""
-        return Checkpoint(round_, (*self.changes, *changes), self.hashes + _STRETCH.pack(round_.index, round_.end, sha256))
+        """Return the next checkpoint, given the changes of members and the hash of the file's bytes since this one."""
+        hashes = self.hashes + _RANGE.pack(round_.index, round_.end, sha256)
+        return Checkpoint(round_, (*self.changes, *changes), hashes)
 
 
 def encode_head(checkpoint: Checkpoint, tag: bytes) -> bytes:
-    """What stands in front of the sessions."""
+    """Return the bytes that precede the sessions."""
     rounds = (*checkpoint.changes, checkpoint.round)
     packed = b"".join(pack_rounds(rounds))
-    return (
-        HEADER.pack(_MAGIC, CHECKPOINT_VERSION, tag, len(rounds), len(packed), len(checkpoint.hashes))
-        + packed
-        + checkpoint.hashes
-    )
+    header = HEADER.pack(_MAGIC, CHECKPOINT_VERSION, tag, len(rounds), len(packed), len(checkpoint.hashes))
+    return header + packed + checkpoint.hashes
 
 
 def head_size(header: bytes) -> int:
-    """The length of the head that begins with these `HEADER.size` bytes."""
-    return HEADER.size + int(sum(HEADER.unpack_from(header)[-2:]))
+    """Return the length of the head that begins with these `HEADER.size` bytes."""
+    *_, round_bytes, hash_bytes = HEADER.unpack_from(header)
+    return int(HEADER.size + round_bytes + hash_bytes)
 
 
 def is_newer(header: bytes) -> bool:
-    """Whether a later version of votesync wrote the sealed checkpoint that begins like this."""
-    return bool(HEADER.unpack_from(header)[1] > CHECKPOINT_VERSION)
+    """Return True if the sealed checkpoint with this header was written by a later version of votesync."""
+    _, version, *_ = HEADER.unpack_from(header)
+    return bool(version > CHECKPOINT_VERSION)
 
 
 def decode_head(head: bytes, tag: bytes) -> Checkpoint:
@@ -87,14 +91,14 @@ def decode_head(head: bytes, tag: bytes) -> Checkpoint:
     Raises: PeerProtocolError.
     """
     if len(head) < HEADER.size or len(head) != head_size(head):
-        raise PeerProtocolError("a checkpoint is cut short")
+        raise PeerProtocolError("truncated checkpoint")
     magic, version, cluster, count, round_bytes, hash_bytes = HEADER.unpack_from(head)
-    if (magic, version, cluster) != (_MAGIC, CHECKPOINT_VERSION, tag) or not count or hash_bytes % _STRETCH.size:
+    if (magic, version, cluster) != (_MAGIC, CHECKPOINT_VERSION, tag) or not count or hash_bytes % _RANGE.size:
         raise PeerProtocolError("not a checkpoint of this cluster")
     *changes, round_ = unpack_rounds(head[HEADER.size : HEADER.size + round_bytes], count)
     return Checkpoint(round_, tuple(changes), head[HEADER.size + round_bytes :])
 
 
 def seal(content: hashlib._Hash) -> bytes:
-    """The last bytes of a file, given the SHA-256 of all before them."""
+    """Return the last bytes of a file, given the SHA-256 of everything before them."""
     return content.digest() + _END

@@ -1,7 +1,7 @@
-"""The native client protocol, JSON Lines: requests and replies to text and back.
+"""Encodes and decodes the requests and replies of the native client protocol, which is JSON Lines.
 
-Everything a client sends is checked here, before it is proposed (rules 38, 50, 52): what passes can be rendered,
-encoded and applied by every node.
+Everything that a client sends is validated here, before it is proposed. Whatever passes can be rendered, encoded and applied by
+every node; a decided round that failed would stop the cluster for good (invariants 38, 50 and 52).
 """
 
 from __future__ import annotations
@@ -19,25 +19,26 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.blocks import SESSION, are_plain, is_session, native_block, native_blocks, text_fault
 from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, NodeId, Row, new_message
 
-MAX_LINE = 64 * 1024  # bytes of one request, its newline not counted
-_LEADING = " \t\ufeff"  # ignored in front of a request; .NET begins a stream of UTF-8 with a byte order mark
+MAX_LINE = 64 * 1024  # bytes of one request, not counting its newline
+_LEADING = " \t\ufeff"  # ignored at the start of a request; .NET starts a UTF-8 stream with a byte order mark
 _SHORT_LINE = 2048  # bytes; longer texts are checked faster by `text_fault`
 
 _is_valid_session = lru_cache(maxsize=4096)(is_session)
-_single_head = re.compile(
+# Matches an append request for a single message, up to the opening quote of its text.
+_match_append_prefix = re.compile(
     rf'{{"op": ?"append", ?"session": ?"({SESSION})", ?"seq": ?([1-9][0-9]*), ?"time": ?(0|[1-9][0-9]*), ?"message": ?(?=")'
 ).match
 
 
-def _no_constant(name: str) -> object:
+def _reject_constant(name: str) -> object:
     raise ValueError(f"{name} is not JSON")
 
 
-_scan = make_scanner(json.JSONDecoder(parse_constant=_no_constant))  # type: ignore[arg-type]  # typeshed is wrong
+_scan_json = make_scanner(json.JSONDecoder(parse_constant=_reject_constant))  # type: ignore[arg-type]  # typeshed is wrong
 
 
 class Append(NamedTuple):
-    """One append request: `messages` have the numbers first, first + 1, …"""
+    """The summary of an append request: its messages have the sequence numbers `first` to `last`."""
 
     session: str
     first: int
@@ -49,18 +50,18 @@ _new_append: Callable[[Iterable[Any]], Append] = partial(tuple.__new__, Append)
 
 
 def read_request(line: str) -> dict[str, Any]:
-    """The object on a line.
+    """Parse a line as a JSON object.
 
-    Raises: ClientProtocolError (`close`) for what is not a JSON object.
+    Raises: ClientProtocolError, which closes the connection, if it is anything else.
     """
     if line[:1] in _LEADING:
         line = line.lstrip(_LEADING)
     try:
-        value, end = _scan(line, 0)
+        value, end = _scan_json(line, 0)
         if end != len(line) and line[end:].strip(" \t\r"):
-            value = None
+            value = None  # something follows the JSON value
         if not line.isascii():
-            line.encode()  # bytes that are not UTF-8 came as lone surrogates
+            line.encode()  # raises for bytes that were not UTF-8, which the caller has decoded as lone surrogates
     except (ValueError, RecursionError, StopIteration):
         raise garbage("not a line of JSON in UTF-8") from None
     if type(value) is not dict:
@@ -69,49 +70,50 @@ def read_request(line: str) -> dict[str, Any]:
 
 
 def read_single(data: bytes, node: NodeId) -> Message | None:
-    """The message, if `data` is exactly one short line that appends one printable text; otherwise None.
+    """Return the message if `data` is exactly one short line that appends one printable text. Otherwise return None.
 
-    This is what most clients send, with the fields in the documented order. It is a short way to the result of `read_request`
-    and `read_append`, which judge all else.
+    This is the fast path for what most clients send, with the fields in the documented order. It gives the same result as
+    `read_request` followed by `read_append`, which handle everything else.
     """
     if len(data) > _SHORT_LINE:
         return None
     line = data.decode("utf-8", "surrogateescape")
-    head = _single_head(line)
-    if head is None:
+    prefix = _match_append_prefix(line)
+    if prefix is None:
         return None
-    session, number, stamp = head.groups()
+    session, seq_text, time_text = prefix.groups()
     try:
-        text, end = _scan(line, head.end())
+        text, end = _scan_json(line, prefix.end())
     except ValueError:
         return None
-    seq, time = int(number), int(stamp)
+    seq = int(seq_text)
+    time = int(time_text)
     if line[end:] != "}\n" or seq > MAX_SEQ or time > MAX_TIME or not text.isprintable():
         return None
     return new_message((time, node, session, seq, native_block(node, session, time, text)))
 
 
 def garbage(why: str, code: str = "garbage") -> ClientProtocolError:
-    """The error for anything that no client sends; the connection closes."""
+    """Return the error for input that does not come from a client of this protocol. It closes the connection."""
     return ClientProtocolError(code, f"{why}; send one JSON object per line, see docs/PROTOCOL.md", close=True)
 
 
 def read_session(request: dict[str, Any]) -> str:
-    """The session of a request.
+    """Return the validated session name of a request.
 
     Raises: ClientProtocolError.
     """
     session = request.get("session")
     if type(session) is not str or len(session) > MAX_SESSION or not _is_valid_session(session):
-        takes = f"must be 1 to {MAX_SESSION} letters, digits or _ . : -"
-        raise ClientProtocolError("bad_session", f"session: {takes}", seq=_valid_seq(request))
+        requirement = f"must be 1 to {MAX_SESSION} letters, digits or _ . : -"
+        raise ClientProtocolError("bad_session", f"session: {requirement}", seq=_seq_if_valid(request))
     return session
 
 
 def read_append(request: dict[str, Any], node: NodeId, into: list[Message]) -> Append:
-    """Add the messages of an append request to `into`: all of them, or none if one is wrong.
+    """Validate an append request and add its messages to `into`: all of them, or none if any is invalid.
 
-    Raises: ClientProtocolError, with the number of the message that is wrong.
+    Raises: ClientProtocolError, with the sequence number of the invalid message.
     """
     session = read_session(request)
     seq = request.get("seq")
@@ -123,23 +125,26 @@ def read_append(request: dict[str, Any], node: NodeId, into: list[Message]) -> A
         pairs = [[request.get("time"), request.get("message")]]
     elif type(pairs) is not list or not pairs or seq + len(pairs) - 1 > MAX_SEQ:
         raise ClientProtocolError("bad_request", 'messages: must be [[time, "text"], …] with at least one pair', seq=seq)
-    if len(pairs) == 1 or not _are_common(pairs):  # one alone is looked at sooner than asked of as many
-        _check_each(seq, pairs)
+    if len(pairs) == 1 or not _are_plain_pairs(pairs):  # the bulk check pays off only for several messages
+        _validate_pairs(seq, pairs)
     times = [pair[0] for pair in pairs]
-    into += map(new_message, zip(times, repeat(node), repeat(session), count(seq), native_blocks(node, session, pairs)))
+    blocks = native_blocks(node, session, pairs)
+    into += map(new_message, zip(times, repeat(node), repeat(session), count(seq), blocks))
     return _new_append((session, seq, seq + len(pairs) - 1, is_batch))
 
 
-def _are_common(pairs: list[Any]) -> bool:
-    """Whether all are [time, "text"] in plain ASCII: asked of all at once, not of one after the other."""
+def _are_plain_pairs(pairs: list[Any]) -> bool:
+    """Return True if all items are valid [time, "text"] pairs in plain ASCII. For speed, they are all checked at once."""
     if set(map(type, pairs)) != {list} or set(map(len, pairs)) != {2}:
         return False
     times, texts = zip(*pairs, strict=True)
-    right = set(map(type, times)) == {int} and set(map(type, texts)) == {str}
-    return right and min(times) >= 0 and max(times) <= MAX_TIME and are_plain(texts)
+    if set(map(type, times)) != {int} or set(map(type, texts)) != {str}:
+        return False
+    return min(times) >= 0 and max(times) <= MAX_TIME and are_plain(texts)
 
 
-def _check_each(first: int, pairs: list[Any]) -> None:
+def _validate_pairs(first: int, pairs: list[Any]) -> None:
+    """Check the [time, "text"] pairs one by one, and raise ClientProtocolError for the first invalid one."""
     for seq, pair in enumerate(pairs, first):
         if type(pair) is not list or len(pair) != 2:
             raise ClientProtocolError("bad_request", 'messages: each must be [time, "text"]', seq=seq)
@@ -148,9 +153,9 @@ def _check_each(first: int, pairs: list[Any]) -> None:
             raise ClientProtocolError("bad_time", f"time: must be whole microseconds from 0 to {MAX_TIME}", seq=seq)
         if type(text) is not str:
             raise ClientProtocolError("bad_text", "message: must be a string", seq=seq)
-        fault = text_fault(text)
-        if fault is not None:
-            raise ClientProtocolError("bad_text", f"message: {fault}", seq=seq)
+        problem = text_fault(text)
+        if problem is not None:
+            raise ClientProtocolError("bad_text", f"message: {problem}", seq=seq)
 
 
 def parse_read(request: dict[str, Any]) -> tuple[int, bool]:
@@ -167,7 +172,7 @@ def parse_read(request: dict[str, Any]) -> tuple[int, bool]:
     return offset, follow
 
 
-def _valid_seq(request: dict[str, Any]) -> int | None:
+def _seq_if_valid(request: dict[str, Any]) -> int | None:
     seq = request.get("seq")
     return seq if type(seq) is int and 1 <= seq <= MAX_SEQ else None
 
@@ -176,13 +181,16 @@ def _valid_seq(request: dict[str, Any]) -> int | None:
 
 
 def ack_line(session: str, row: Row, first: int | None = None, *, again: bool = False) -> str:
-    """The ack of message `row`, or of `first` up to it. Offset is where the last of them starts. `again`: it is a duplicate."""
+    """Return the acknowledgement of the message at `row`, or of all messages from number `first` up to that one.
+
+    The round and the offset are those of the last message. `is_duplicate` means that it was in the file already.
+    """
     seq, index, offset = row
-    since = "" if first is None else f',"first":{first}'
-    more = ',"duplicate":true' if again else ""
+    first_field = "" if first is None else f',"first":{first}'
+    duplicate_field = ',"duplicate":true' if again else ""
     if index is None:  # its round is no longer in the journal
-        return f'{{"ok":true,"session":"{session}","seq":{seq}{since},"round":null,"offset":null{more}}}\n'
-    return f'{{"ok":true,"session":"{session}","seq":{seq}{since},"round":{index},"offset":{offset}{more}}}\n'
+        return f'{{"ok":true,"session":"{session}","seq":{seq}{first_field},"round":null,"offset":null{duplicate_field}}}\n'
+    return f'{{"ok":true,"session":"{session}","seq":{seq}{first_field},"round":{index},"offset":{offset}{duplicate_field}}}\n'
 
 
 def error_line(
@@ -194,7 +202,10 @@ def error_line(
     retry: bool = False,
     expected: int | None = None,
 ) -> str:
-    """`retry` true: the same request may work later, or elsewhere; its fate is unknown until then (rule 37)."""
+    """Return an error reply.
+
+    `retry` means that the request may succeed later or on another node, and that it may yet be decided (invariant 37).
+    """
     reply: dict[str, Any] = {"ok": False}
     if session is not None:
         reply["session"] = session
@@ -203,20 +214,20 @@ def error_line(
     reply |= {"code": code, "error": text, "retry": retry}
     if expected is not None:
         reply["expected"] = expected
-    return _dump(reply)
+    return _encode_reply(reply)
 
 
 def data_line(offset: int, text: str) -> str:
-    """The reply that gives a reader the part of the file that begins at `offset`."""
+    """Return the reply that gives a reader the part of the file that begins at `offset`."""
     return f'{{"ok":true,"offset":{offset},"data":{encode_basestring(text)}}}\n'
 
 
 def ok_line(fields: Mapping[str, object]) -> str:
-    """Any other good reply."""
-    return _dump({"ok": True, **fields})
+    """Return a successful reply with the given fields."""
+    return _encode_reply({"ok": True, **fields})
 
 
-def _dump(reply: dict[str, object]) -> str:
+def _encode_reply(reply: dict[str, object]) -> str:
     return json.dumps(reply, separators=(",", ":")) + "\n"
 
 
@@ -224,17 +235,17 @@ def _dump(reply: dict[str, object]) -> str:
 
 
 def hello_request(session: str, cluster: str | None = None, token: str | None = None) -> bytes:
-    """Asks for the highest decided seq of a session; a node of another cluster than the named one refuses.
+    """Return the request for the highest decided sequence number of a session.
 
-    `token` lets the client in where nodes ask for it.
+    If `cluster` is given, a node of another cluster refuses it. `token` is needed by nodes that require one.
     """
-    shown = "" if token is None else f',"token":{encode_basestring(token)}'
-    named = "" if cluster is None else f',"cluster":{encode_basestring(cluster)}'
-    return f'{{"op":"hello","session":"{session}"{named}{shown}}}\n'.encode()
+    token_field = "" if token is None else f',"token":{encode_basestring(token)}'
+    cluster_field = "" if cluster is None else f',"cluster":{encode_basestring(cluster)}'
+    return f'{{"op":"hello","session":"{session}"{cluster_field}{token_field}}}\n'.encode()
 
 
 def append_requests(session: str, first: int, messages: Sequence[tuple[int, str]]) -> list[bytes]:
-    """The lines that append `messages` (time, text) as first, first + 1, …: one if they fit, more if not."""
+    """Return the request lines that append `messages`, (time, text), numbered from `first` on. Use as few lines as possible."""
     if len(messages) == 1:
         time, text = messages[0]
         body = f'{{"op":"append","session":"{session}","seq":{first},"time":{time},"message":{encode_basestring(text)}}}\n'
@@ -242,16 +253,17 @@ def append_requests(session: str, first: int, messages: Sequence[tuple[int, str]
     lines: list[bytes] = []
     pairs: list[bytes] = []
     size = 0
-    for number, (time, text) in enumerate(messages, first):
+    for seq, (time, text) in enumerate(messages, first):
         pair = f"[{time},{encode_basestring(text)}]".encode()
-        if pairs and size + len(pair) > MAX_LINE - 256:
-            lines.append(_batch(session, number - len(pairs), pairs))
-            pairs, size = [], 0
+        if pairs and size + len(pair) > MAX_LINE - 256:  # leave room for the other fields
+            lines.append(_batch_request(session, seq - len(pairs), pairs))
+            pairs = []
+            size = 0
         pairs.append(pair)
         size += len(pair) + 1
-    lines.append(_batch(session, first + len(messages) - len(pairs), pairs))
+    lines.append(_batch_request(session, first + len(messages) - len(pairs), pairs))
     return lines
 
 
-def _batch(session: str, first: int, pairs: list[bytes]) -> bytes:
+def _batch_request(session: str, first: int, pairs: list[bytes]) -> bytes:
     return f'{{"op":"append","session":"{session}","seq":{first},"messages":['.encode() + b",".join(pairs) + b"]}\n"

@@ -1,6 +1,6 @@
-"""The frames between nodes, to bytes and back (docs/PROTOCOL.md); `round_codec` has the rounds in them.
+"""Encodes and decodes the frames that nodes send each other (docs/PROTOCOL.md). `round_codec` handles the rounds inside them.
 
-Integers are little-endian. Every length is checked against what is left before memory is taken (rule 51).
+Integers are little-endian. Every length is checked before memory is allocated (invariant 51).
 """
 
 from __future__ import annotations
@@ -27,7 +27,6 @@ from node_runtime.protocol.messages import (
     Grant,
     Invite,
     Joins,
-    Message,
     No,
     PeerMessage,
     Piece,
@@ -45,28 +44,35 @@ from node_runtime.protocol.round_codec import decode_members, encode_members, pa
 from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
 
 PROTOCOL_VERSION = 4
-OLDEST_VERSION = 4  # that a hello can offer; version 2 has another one
-EARLY_VERSION = 2  # of the first release: its nodes say hello in their own version, and never answer one
+OLDEST_VERSION = 4  # the oldest version that a hello can offer; version 2 has a different hello
+EARLY_VERSION = 2  # the legacy version, of the first release: its nodes send a hello of that version, and never answer one
 MAGIC = b"VS"
-_TLS = b"\x16\x03"  # how a connection with TLS begins
+_TLS = b"\x16\x03"  # the first bytes of a TLS connection
 MAX_FRAME = 8 * 1024 * 1024
 
-_BATCH = struct.Struct("<QHI")
+_BATCH = struct.Struct("<QHI")  # the start of a `Forward`: term, number of sessions, number of messages
 FRAME = struct.Struct("<2sBB8sHII")  # magic, version, type, cluster tag, sender, length, checksum
 _HEAD = struct.Struct("<2sBB8sHI")  # the part of it that the checksum covers
-_KIND_AT = 3
-# The frames that open a connection have the version 0: their form is the same in all versions, so that any two nodes can tell
-# each other whether they have a version in common. Their types:
-HELLO, WELCOME, REFUSAL = 0, 1, 2
-_OPENING = 0
-_RANGE = struct.Struct("<BB")
-_WELCOME = struct.Struct(
-    "<B16sB"
-)  # of the node that answers: its newest version, its journal, the highest level that it can follow
-MAX_REASON = 400  # bytes of the sentence in a refusal
+_VERSION_OFFSET = 2
+_KIND_OFFSET = 3
+
+# Handshake frames have version 0. Their format never changes, so any two nodes can find out whether they share a version.
+_HANDSHAKE_VERSION = 0
+HELLO = 0
+WELCOME = 1
+REFUSAL = 2
+_VERSION_RANGE = struct.Struct("<BB")  # of a hello: the oldest and the newest version
+_WELCOME = struct.Struct("<B16sB")  # the newest version, the id of the journal, the highest level of the log format
+MAX_REASON = 400  # bytes of the text in a refusal
+
 _U32 = struct.Struct("<I")
 _REASONS = tuple(No)
-_time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
+
+_time_of = attrgetter("time")
+_node_of = attrgetter("node")
+_session_of = attrgetter("session")
+_seq_of = attrgetter("seq")
+_block_of = attrgetter("block")
 
 _VOTE_REQUEST = struct.Struct("<QQQ??")
 _VOTE_REPLY = struct.Struct("<QQ??16s")
@@ -80,45 +86,48 @@ _READ_REPLY = struct.Struct("<QQQ16s")
 _TERM = struct.Struct("<Q")
 _COMPACTED = struct.Struct("<QQ16s")
 _TRANSFER = struct.Struct("<QQQQ")  # term, checkpoint, offset, and a size
-_FURTHEST = 1 << 53  # offset that may be asked for
 _JOINS = struct.Struct("<Q16s")
-_ADDED = {1: 1, 2: 16, 4: 16}  # bytes that messages of these types have gained since the early version, all at the end
-_EARLY_KINDS = 9  # types below this are as old as that
+_MAX_FETCH_OFFSET = 1 << 53
+
+_BYTES_ADDED_SINCE_LEGACY = {1: 1, 2: 16, 4: 16}  # by message type; they were all added at the end
+_FIRST_NON_LEGACY_KIND = 9  # the legacy version has only the message types below this
 
 
 class Frame(NamedTuple):
-    """One message of one peer."""
+    """A decoded frame: a message and the node that sent it."""
 
     sender: int
     message: PeerMessage
 
 
 def encode_frame(tag: bytes, sender: int, message: PeerMessage) -> bytes:
-    """One frame: header, then the message; the checksum covers both."""
+    """Encode a message as a frame: a header, then the payload. The checksum covers both."""
     kind, encode = _ENCODERS[type(message)]
     return _frame(tag, sender, kind, encode(message))
 
 
 def encode_hello(tag: bytes, sender: int, oldest: int = OLDEST_VERSION, newest: int = PROTOCOL_VERSION) -> bytes:
-    """The first frame on each connection: it says who speaks, and which versions of the protocol."""
-    return _frame(tag, sender, HELLO, _RANGE.pack(oldest, newest), _OPENING)
+    """Encode the first frame of a connection, which names the sender and the protocol versions that it supports."""
+    return _frame(tag, sender, HELLO, _VERSION_RANGE.pack(oldest, newest), _HANDSHAKE_VERSION)
 
 
 def encode_early_hello(tag: bytes, sender: int) -> bytes:
-    """The first frame on a connection to a node of the early version; it gets no answer."""
+    """Encode the first frame of a connection to a node of the legacy version. That node does not answer it."""
     return _frame(tag, sender, HELLO, b"", EARLY_VERSION)
 
 
 def to_early(frame: bytes) -> bytes:
-    """The same message for a node of the early version; empty if that version has no such message."""
+    """Convert a frame to the legacy version. Return no bytes if that version has no such message."""
     _, version, kind, tag, sender, length, _ = FRAME.unpack_from(frame)
-    if kind >= _EARLY_KINDS or version == _OPENING:
+    if kind >= _FIRST_NON_LEGACY_KIND or version == _HANDSHAKE_VERSION:
         return b""
-    return _frame(tag, sender, kind, frame[FRAME.size : FRAME.size + length - _ADDED.get(kind, 0)], EARLY_VERSION)
+    legacy_length = length - _BYTES_ADDED_SINCE_LEGACY.get(kind, 0)
+    payload = frame[FRAME.size : FRAME.size + legacy_length]
+    return _frame(tag, sender, kind, payload, EARLY_VERSION)
 
 
 class Greeting(NamedTuple):
-    """The answer to a hello: which node gives it, with which journal (`ANY_JOURNAL`: it does not say), and any problem."""
+    """The decoded answer to a hello. `problem` is the reason for a refusal. `journal` is `ANY_JOURNAL` if it was not given."""
 
     node: int
     journal: bytes = ANY_JOURNAL
@@ -127,24 +136,24 @@ class Greeting(NamedTuple):
 
 
 def encode_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
-    """The answer to a hello: a welcome that says whose journal answers, or a refusal that says why."""
+    """Encode the answer to a hello: a refusal if there is a `problem`, or else a welcome that names this node's journal."""
     if problem:
-        return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _OPENING)
-    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _OPENING)
+        return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _HANDSHAKE_VERSION)
+    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _HANDSHAKE_VERSION)
 
 
 def read_answer(data: bytes, tag: bytes) -> Greeting | None:
-    """Who answered a hello; None as long as the answer is not complete.
+    """Decode the answer to a hello. Return None if it is not complete yet.
 
-    Raises: PeerProtocolError if it is none, or another cluster's welcome.
+    Raises: PeerProtocolError if the data is not such an answer, or is a welcome from another cluster.
     """
     if not data.startswith(MAGIC[: len(data)]):
         raise PeerProtocolError("no votesync node answers there (wrong magic number)")
     if len(data) < FRAME.size:
         return None
     _, version, kind, cluster, sender, length, checksum = FRAME.unpack_from(data)
-    if version != _OPENING or kind not in {WELCOME, REFUSAL} or length > MAX_REASON:
-        raise PeerProtocolError("a hello was answered with something else")
+    if version != _HANDSHAKE_VERSION or kind not in {WELCOME, REFUSAL} or length > MAX_REASON:
+        raise PeerProtocolError("unexpected answer to a hello")
     if len(data) < FRAME.size + length:
         return None
     payload = data[FRAME.size :]
@@ -154,22 +163,24 @@ def read_answer(data: bytes, tag: bytes) -> Greeting | None:
         return Greeting(sender, problem=payload.decode(errors="replace"))
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
-    _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions say less
+    _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions send fewer fields
     return Greeting(sender, journal, level=level)
 
 
-def read_header(data: bytes | bytearray, at: int, tag: bytes) -> tuple[int, int, int]:
-    """Kind, sender and number of payload bytes of the frame that starts at `at`, checked before any byte of it is awaited.
+def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, int, int]:
+    """Check the header of the frame at `start`, and return its type, its sender and the length of its payload.
 
-    Raises: PeerProtocolError for a wrong magic, version, cluster, type or length (rule 51).
+    Call this before waiting for the payload, so that no memory is allocated for an invalid frame (invariant 51).
+
+    Raises: PeerProtocolError for a wrong magic number, version, cluster, type or length.
     """
-    magic, version, kind, cluster, sender, length, _ = FRAME.unpack_from(data, at)
+    magic, version, kind, cluster, sender, length, _ = FRAME.unpack_from(data, start)
     if magic != MAGIC:
-        raise PeerProtocolError(
-            "speaks TLS, but this node does not" if magic == _TLS else "not a votesync peer (wrong magic number)"
-        )
-    if version != PROTOCOL_VERSION and version != EARLY_VERSION and (version, kind) != (_OPENING, HELLO):
-        raise PeerVersionError(_about_version(version))
+        if magic == _TLS:
+            raise PeerProtocolError("speaks TLS, but this node does not")
+        raise PeerProtocolError("not a votesync peer (wrong magic number)")
+    if version != PROTOCOL_VERSION and version != EARLY_VERSION and (version, kind) != (_HANDSHAKE_VERSION, HELLO):
+        raise PeerVersionError(_describe_version_mismatch(version))
     if cluster != tag:
         raise PeerProtocolError("belongs to another cluster")
     if kind not in _DECODERS and kind != HELLO:
@@ -179,71 +190,75 @@ def read_header(data: bytes | bytearray, at: int, tag: bytes) -> tuple[int, int,
     return kind, sender, length
 
 
-def read_message(data: bytes | bytearray, at: int, stop: int) -> PeerMessage | None:
-    """The message of the whole frame data[at:stop], whose header `read_header` has checked; None for a hello.
+def read_message(data: bytes | bytearray, start: int, stop: int) -> PeerMessage | None:
+    """Decode the complete frame `data[start:stop]`, whose header `read_header` has checked. Return None for a hello.
 
     Raises: PeerProtocolError.
     """
-    payload = memoryview(data)[at + FRAME.size : stop]  # it may hold megabytes: rounds are copied out of it once
-    if zlib.crc32(payload, zlib.crc32(data[at : at + _HEAD.size])) != _U32.unpack_from(data, at + _HEAD.size)[0]:
+    payload = memoryview(data)[start + FRAME.size : stop]  # a view, because it may hold megabytes
+    checksum_offset = start + _HEAD.size
+    (checksum,) = _U32.unpack_from(data, checksum_offset)
+    if zlib.crc32(payload, zlib.crc32(data[start:checksum_offset])) != checksum:
         raise PeerProtocolError("wrong checksum")
-    kind = data[at + _KIND_AT]
-    is_early = data[at + _KIND_AT - 1] == EARLY_VERSION
+    kind = data[start + _KIND_OFFSET]
+    is_legacy = data[start + _VERSION_OFFSET] == EARLY_VERSION
     if kind == HELLO:
-        if not is_early:
-            _check_range(payload)
+        if not is_legacy:
+            _check_hello_versions(payload)
         return None
-    if is_early and kind in _ADDED:
-        payload = memoryview(bytes(payload) + bytes(_ADDED[kind]))
+    if is_legacy and kind in _BYTES_ADDED_SINCE_LEGACY:
+        padding = bytes(_BYTES_ADDED_SINCE_LEGACY[kind])  # the missing fields are zero
+        payload = memoryview(bytes(payload) + padding)
     try:
         return _DECODERS[kind](payload)
     except (ValueError, IndexError, struct.error) as error:
         raise PeerProtocolError(f"invalid frame: {error}") from error
 
 
-def is_hello(data: bytes | bytearray, at: int) -> bool:
-    """Whether a frame that starts at `at` is a hello, so that its sender understands a refusal."""
-    return data[at : at + _KIND_AT + 1] == MAGIC + bytes((_OPENING, HELLO))
+def is_hello(data: bytes | bytearray, start: int) -> bool:
+    """Return True if the frame at `start` is a hello, which means that its sender understands a refusal."""
+    return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((_HANDSHAKE_VERSION, HELLO))
 
 
-def is_early_hello(data: bytes | bytearray, at: int) -> bool:
-    """Whether a frame that starts at `at` opens a connection from a node of the early version."""
-    return data[at : at + _KIND_AT + 1] == MAGIC + bytes((EARLY_VERSION, HELLO))
+def is_early_hello(data: bytes | bytearray, start: int) -> bool:
+    """Return True if the frame at `start` is the hello of a node of the legacy version."""
+    return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((EARLY_VERSION, HELLO))
 
 
-def _about_version(version: int) -> str:
-    """What is wrong with a frame of a version that this node does not speak, and what to do."""
+def _describe_version_mismatch(version: int) -> str:
+    """Return the error text for a frame of an unsupported version. It says which node to update."""
     if version > PROTOCOL_VERSION:
         newer = f"version {version} of the peer protocol, which is newer than this node's {PROTOCOL_VERSION}"
         return f"speaks {newer}: update this node"
     return f"speaks version {version} of the peer protocol, which is too old for this node: update the other one"
 
 
-def _check_range(payload: memoryview) -> None:
-    """Check that the sender of a hello speaks a version that this node speaks too. Later versions may add to the payload."""
-    if len(payload) < _RANGE.size:
+def _check_hello_versions(payload: memoryview) -> None:
+    """Check that the sender of a hello shares a version with this node. Later versions may append to the payload."""
+    if len(payload) < _VERSION_RANGE.size:
         raise PeerProtocolError("a hello without versions")
-    oldest, newest = _RANGE.unpack_from(payload)
+    oldest, newest = _VERSION_RANGE.unpack_from(payload)
     if newest < OLDEST_VERSION or oldest > PROTOCOL_VERSION:
-        theirs, own = _versions(oldest, newest), _versions(OLDEST_VERSION, PROTOCOL_VERSION)
-        behind = "this one" if oldest > PROTOCOL_VERSION else "the other one"
-        raise PeerVersionError(f"speaks {theirs} of the peer protocol, but this node {own}: update {behind}")
+        theirs = _format_versions(oldest, newest)
+        own = _format_versions(OLDEST_VERSION, PROTOCOL_VERSION)
+        outdated = "this one" if oldest > PROTOCOL_VERSION else "the other one"
+        raise PeerVersionError(f"speaks {theirs} of the peer protocol, but this node {own}: update {outdated}")
 
 
-def _versions(oldest: int, newest: int) -> str:
+def _format_versions(oldest: int, newest: int) -> str:
     return f"version {newest}" if oldest == newest else f"versions {oldest} to {newest}"
 
 
 def decode_frame(data: bytes, tag: bytes) -> Frame:
-    """Read exactly one frame that carries a message.
+    """Decode exactly one frame, which must carry a message.
 
     Raises: PeerProtocolError.
     """
     if len(data) < FRAME.size:
-        raise PeerProtocolError("cut short")
+        raise PeerProtocolError("truncated data")
     _, sender, length = read_header(data, 0, tag)
     if len(data) != FRAME.size + length:
-        raise PeerProtocolError("cut short or bytes are left over")
+        raise PeerProtocolError("wrong frame length")
     message = read_message(data, 0, len(data))
     if message is None:
         raise PeerProtocolError("unexpected hello")
@@ -279,50 +294,55 @@ def _decode_ballot(payload: memoryview) -> Ballot:
 
 
 def _encode_forward(forward: Forward) -> bytes:
+    """Encode forwarded messages like a round: the names of the sessions, columns of integers, then the blocks."""
     messages = forward.messages
-    sessions = list(map(_session_of, messages))
-    names = dict.fromkeys(sessions)
-    place_of = dict(zip(names, range(len(names)), strict=True))
-    texts = list(map(_block_of, messages))
-    columns = (
+    message_sessions = list(map(_session_of, messages))
+    names = dict.fromkeys(message_sessions)  # each name once, in order of appearance
+    index_by_session = dict(zip(names, range(len(names)), strict=True))
+    blocks = list(map(_block_of, messages))
+    columns = column_bytes(
         array("q", map(_time_of, messages)),
         array("H", map(_node_of, messages)),
-        array("I", map(place_of.__getitem__, sessions)),
+        array("I", map(index_by_session.__getitem__, message_sessions)),
         array("Q", map(_seq_of, messages)),
-        array("I", map(len, texts)),
+        array("I", map(len, blocks)),
     )
-    head = [_BATCH.pack(forward.term, len(names), len(messages)), *map(name_bytes, names)]
-    return b"".join((*head, column_bytes(*columns), *texts))
+    header = _BATCH.pack(forward.term, len(names), len(messages))
+    return b"".join((header, *map(name_bytes, names), columns, *blocks))
 
 
 def _decode_forward(payload: memoryview) -> Forward:
     reader = Reader(bytes(payload))
     term, name_count, count = reader.take(_BATCH)
     (names,) = reader.names(name_count)
-    times, nodes, places, seqs, lengths = reader.columns("qHIQI", count)
-    blocks = reader.rest()
-    fits = not count or (
-        max(places) < name_count
+    times, nodes, session_indexes, seqs, lengths = reader.columns("qHIQI", count)
+    data = reader.rest()
+    is_in_range = not count or (
+        max(session_indexes) < name_count
         and max(nodes) < MAX_NODES
         and 0 <= min(times) <= max(times) <= MAX_TIME
         and 0 < min(seqs) <= max(seqs) <= MAX_SEQ
         and min(lengths) > 0
     )
-    if sum(lengths) != len(blocks) or not fits:
-        raise PeerProtocolError("forwarded messages contradict themselves")
-    ends = list(accumulate(lengths, initial=0))
-    texts = map(blocks.__getitem__, map(slice, ends, ends[1:]))
-    return Forward(term, tuple(map(new_message, zip(times, nodes, map(names.__getitem__, places), seqs, texts, strict=True))))
+    if sum(lengths) != len(data) or not is_in_range:
+        raise PeerProtocolError("inconsistent forwarded messages")
+
+    # `map` and `zip` build the messages in C, without running Python code for each.
+    bounds = list(accumulate(lengths, initial=0))
+    blocks = map(data.__getitem__, map(slice, bounds, bounds[1:]))
+    sessions = map(names.__getitem__, session_indexes)
+    messages = map(new_message, zip(times, nodes, sessions, seqs, blocks, strict=True))
+    return Forward(term, tuple(messages))
 
 
 def _encode_grant(grant: Grant) -> bytes:
-    absent = sum([1 << node for node in grant.absent])
-    return _GRANT.pack(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, absent)
+    absent_bits = sum([1 << node for node in grant.absent])
+    return _GRANT.pack(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, absent_bits)
 
 
 def _decode_grant(payload: memoryview) -> Grant:
-    term, round_, digest, turn, attempt, bits = _GRANT.unpack(payload)
-    absent = frozenset([node for node in range(bits.bit_length()) if bits >> node & 1])
+    term, round_, digest, turn, attempt, absent_bits = _GRANT.unpack(payload)
+    absent = frozenset([node for node in range(absent_bits.bit_length()) if absent_bits >> node & 1])
     return Grant(term, round_, digest, turn, attempt, absent)
 
 
@@ -338,33 +358,43 @@ def _decode_invite(payload: memoryview) -> Invite:
 
 def _decode_fetch(payload: memoryview) -> Fetch:
     fetch = Fetch(*_TRANSFER.unpack(payload))
-    if fetch.offset > _FURTHEST:
+    if fetch.offset > _MAX_FETCH_OFFSET:
         raise PeerProtocolError("an offset is out of bounds")
     return fetch
 
 
-def _decode_piece(payload: memoryview) -> Piece:
+def _decode_chunk(payload: memoryview) -> Piece:
     term, checkpoint, offset, total = _TRANSFER.unpack_from(payload)
     return Piece(term, checkpoint, offset, total, bytes(payload[_TRANSFER.size :]))
 
 
+# By class: the message's type on the wire, and the function that encodes its payload.
 _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
-    VoteRequest: (1, lambda m: _VOTE_REQUEST.pack(m.term, m.last_term, m.last_index, m.pre, m.handover)),
-    VoteReply: (2, lambda m: _VOTE_REPLY.pack(m.term, m.asked, m.pre, m.granted, m.journal)),
+    VoteRequest: (
+        1,
+        lambda message: _VOTE_REQUEST.pack(message.term, message.last_term, message.last_index, message.pre, message.handover),
+    ),
+    VoteReply: (
+        2,
+        lambda message: _VOTE_REPLY.pack(message.term, message.asked, message.pre, message.granted, message.journal),
+    ),
     Ballot: (3, _encode_ballot),
-    Vote: (4, lambda m: _VOTE.pack(m.term, m.request, m.index, m.reason, m.journal)),
+    Vote: (4, lambda message: _VOTE.pack(message.term, message.request, message.index, message.reason, message.journal)),
     Forward: (5, _encode_forward),
     Grant: (6, _encode_grant),
-    Written: (7, lambda m: _WRITTEN.pack(m.term, m.round, m.digest, m.turn, m.attempt, m.last)),
-    TurnRefused: (8, lambda m: _REFUSED.pack(m.term, m.round, m.turn, m.attempt, m.short)),
-    ReadRequest: (9, lambda m: _READ_REQUEST.pack(m.term, m.number)),
-    ReadReply: (10, lambda m: _READ_REPLY.pack(m.term, m.number, m.round, m.digest)),
-    Invite: (11, lambda m: _TERM.pack(m.term) + encode_members(m.members)),
-    Joins: (12, lambda m: _JOINS.pack(m.term, m.journal)),
-    TakeOver: (13, lambda m: _TERM.pack(m.term)),
-    Compacted: (14, lambda m: _COMPACTED.pack(m.term, m.round, m.digest)),
-    Fetch: (15, lambda m: _TRANSFER.pack(m.term, m.checkpoint, m.offset, m.size)),
-    Piece: (16, lambda m: _TRANSFER.pack(m.term, m.checkpoint, m.offset, m.total) + m.data),
+    Written: (
+        7,
+        lambda message: _WRITTEN.pack(message.term, message.round, message.digest, message.turn, message.attempt, message.last),
+    ),
+    TurnRefused: (8, lambda message: _REFUSED.pack(message.term, message.round, message.turn, message.attempt, message.short)),
+    ReadRequest: (9, lambda message: _READ_REQUEST.pack(message.term, message.number)),
+    ReadReply: (10, lambda message: _READ_REPLY.pack(message.term, message.number, message.round, message.digest)),
+    Invite: (11, lambda message: _TERM.pack(message.term) + encode_members(message.members)),
+    Joins: (12, lambda message: _JOINS.pack(message.term, message.journal)),
+    TakeOver: (13, lambda message: _TERM.pack(message.term)),
+    Compacted: (14, lambda message: _COMPACTED.pack(message.term, message.round, message.digest)),
+    Fetch: (15, lambda message: _TRANSFER.pack(message.term, message.checkpoint, message.offset, message.size)),
+    Piece: (16, lambda message: _TRANSFER.pack(message.term, message.checkpoint, message.offset, message.total) + message.data),
 }
 _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     1: lambda payload: VoteRequest(*_VOTE_REQUEST.unpack(payload)),
@@ -382,5 +412,5 @@ _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     13: lambda payload: TakeOver(*_TERM.unpack(payload)),
     14: lambda payload: Compacted(*_COMPACTED.unpack(payload)),
     15: _decode_fetch,
-    16: _decode_piece,
+    16: _decode_chunk,
 }

@@ -1,6 +1,7 @@
-"""The configuration of a node: `NodeConfig` reads and writes the environment, so that the CLI writes what the node reads.
+"""The configuration of nodes, clients and the relay, all of which comes from environment variables.
 
-Durations are in milliseconds in the environment and in ticks (microseconds) in the fields that end in `_ticks`.
+`NodeConfig` both reads and writes the environment, so that the command line writes exactly what a node reads. Durations are in
+milliseconds unless stated otherwise.
 """
 
 from __future__ import annotations
@@ -41,26 +42,26 @@ class Address:
         """
         host, _, port = text.rpartition(":")
         if len(text) > 255 or not _HOST.match(host) or not port.isdigit() or not 0 < int(port) < 65536:
-            raise ValueError(f"{text!r} is no address. It must be host:port, at most 255 characters.")
+            raise ValueError(f"{text!r} is not a valid address. It must be host:port, at most 255 characters.")
         return cls(host.strip("[]"), int(port))
 
 
 class TlsFiles(NamedTuple):
-    """Paths of PEM files: the authority whose certificates are accepted, and the own certificate with its key."""
+    """The paths of three PEM files: the trusted certificate authority, this node's certificate, and its private key."""
 
     ca: str
     cert: str
     key: str
 
 
-def _tunable(default: float, least: float, most: float, option: str = "") -> Any:
-    """A field of `Tunables`. With `option`, which is its help, `votesync up` has an option for it."""
-    return field(default=default, metadata={"range": (least, most), "help": option})
+def _tunable(default: float, minimum: float, maximum: float, help_text: str = "") -> Any:
+    """Declare a field of `Tunables`. If it has a help text, `votesync up` offers it as an option."""
+    return field(default=default, metadata={"range": (minimum, maximum), "help": help_text})
 
 
 @dataclass(frozen=True, slots=True)
 class Tunables:
-    """The numbers that tune a node. Each is set by the environment variable of its name: ELECTION_MIN_MS."""
+    """The numeric settings of a node. Each is read from the environment variable of the same name, such as ELECTION_MIN_MS."""
 
     round_window_ms: float = _tunable(10.0, 0, 60_000, "How long a round waits for messages")
     election_min_ms: float = _tunable(400.0, 10, 600_000, "Shortest election timeout")
@@ -81,9 +82,9 @@ TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """The configuration of one node. `peers` are the first members; a node that is none of them waits to be added.
+    """The configuration of one node. `peers` are the initial members; a node that is not among them waits to be added.
 
-    With `tls`, both ports speak TLS. With `token_file`, clients have to show the token in it.
+    With `tls`, both ports use TLS. With `token_file`, clients have to present the token that it contains.
     """
 
     node: NodeId
@@ -100,55 +101,59 @@ class NodeConfig:
     tls: TlsFiles | None = None
     token_file: str | None = None
     has_copy: bool = False  # `shared_dir` is this node's own, with a copy of the file
-    marks_dir: str | None = None  # where the nodes leave the marks of their journals; None: in `shared_dir`
-    keep: str = "all"  # or "recent": journal segments behind a checkpoint may be deleted
+    marks_dir: str | None = None  # where the nodes put the marker files of their journals; None means `shared_dir`
+    keep: str = "all"  # or "recent": journal segments before a checkpoint may be deleted
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
-    open_reads: bool = False  # without `token_file`: whoever can connect may read, not only on loopback
+    open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
 
     @property
     def cluster_tag(self) -> bytes:
-        """Eight bytes that stand in each frame and each journal: another cluster's are refused (rules 27, 51, 111)."""
+        """Eight bytes that identify the cluster and its generation.
+
+        Every frame and journal has them, so that those of another cluster are refused (invariants 27, 51 and 111).
+        """
         name = f"{self.cluster}/{self.generation}" if self.generation else self.cluster
         return hashlib.blake2b(name.encode(), digest_size=8).digest()
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> NodeConfig:
-        """Read the environment.
+        """Read the configuration from environment variables.
 
-        Raises: ConfigError naming the variable, what it got and what it takes.
+        Raises: ConfigError with the variable, its value and what is expected.
         """
-        node = _integer(env, "ID", None, 0, MAX_NODES - 1)
+        node = _read_integer(env, "ID", None, 0, MAX_NODES - 1)
         bind = env.get("BIND", "0.0.0.0")
         peers = parse_peers("PEERS", env.get("PEERS", ""))
         cluster = env.get("CLUSTER", "votesync")
         if not _CLUSTER.match(cluster):
             raise ConfigError("CLUSTER", cluster, "lower-case letters, digits, - and _, starting with a letter or digit")
-        has_copy, keep = _choice(env, "FILE", ("shared", "copies")) == "copies", _choice(env, "KEEP", ("all", "recent"))
+        has_copy = _read_choice(env, "FILE", ("shared", "copies")) == "copies"
+        keep = _read_choice(env, "KEEP", ("all", "recent"))
         if keep == "recent" and not has_copy:
             raise ConfigError("KEEP", keep, "all, unless each node has its own copy of the file (FILE=copies)")
         return cls(
             node=node,
             cluster=cluster,
-            client_address=Address(bind, _integer(env, "PORT", 5000 + node, 1, 65535)),
-            peer_address=Address(bind, _integer(env, "CLUSTER_PORT", 6000 + node, 1, 65535)),
+            client_address=Address(bind, _read_integer(env, "PORT", 5000 + node, 1, 65535)),
+            peer_address=Address(bind, _read_integer(env, "CLUSTER_PORT", 6000 + node, 1, 65535)),
             peers=peers,
-            shared_dir=_path(env, "SHARED_DIR", "/shared"),
-            data_dir=_path(env, "DATA_DIR", "/data"),
-            policy=Policy[_choice(env, "WRITER", ("turns", "winner")).upper()],
-            faults_allowed=_boolean(env, "FAULTS"),
-            seed=_integer(env, "SEED", 0, 0, 2**63) if "SEED" in env else None,
-            tunables=_tunables(env),
+            shared_dir=_read_path(env, "SHARED_DIR", "/shared"),
+            data_dir=_read_path(env, "DATA_DIR", "/data"),
+            policy=Policy[_read_choice(env, "WRITER", ("turns", "winner")).upper()],
+            faults_allowed=_read_boolean(env, "FAULTS"),
+            seed=_read_integer(env, "SEED", 0, 0, 2**63) if "SEED" in env else None,
+            tunables=_read_tunables(env),
             tls=tls_files(env),
             token_file=env.get("CLIENT_TOKEN_FILE") or None,
             has_copy=has_copy,
             keep=keep,
-            generation=_integer(env, "GENERATION", 0, 0, 2**31),
-            open_reads=_boolean(env, "OPEN_READS"),
-            marks_dir=_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
+            generation=_read_integer(env, "GENERATION", 0, 0, 2**31),
+            open_reads=_read_boolean(env, "OPEN_READS"),
+            marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
         )
 
     def to_env(self) -> dict[str, str]:
-        """The environment from which `from_env` reads this config back; defaults are left out."""
+        """Return the environment variables from which `from_env` reads this configuration. Optional defaults are omitted."""
         env = {
             "ID": str(self.node),
             "CLUSTER": self.cluster,
@@ -179,7 +184,8 @@ class NodeConfig:
         if self.token_file is not None:
             env["CLIENT_TOKEN_FILE"] = self.token_file
         for variable, tunable in TUNABLES.items():
-            if (value := getattr(self.tunables, tunable.name)) != tunable.default:
+            value = getattr(self.tunables, tunable.name)
+            if value != tunable.default:
                 env[variable] = str(value).removesuffix(".0")
         return env
 
@@ -192,27 +198,30 @@ def parse_peers(variable: str, text: str) -> dict[NodeId, Address]:
 
     Raises: ConfigError.
     """
-    takes = "0=host:port,1=host:port,… with each id from 0 to N-1 exactly once"
+    expected = "0=host:port,1=host:port,… with each id from 0 to N-1 exactly once"
     peers: dict[NodeId, Address] = {}
-    for part in filter(None, (piece.strip() for piece in text.split(","))):
-        match = _PEER.match(part)
-        if match is None or int(match[1]) in peers or not 0 < int(match[3]) < 65536:
-            raise ConfigError(variable, text, takes)
-        peers[int(match[1])] = Address(match[2].strip("[]"), int(match[3]))
+    for item in _split_list(text):
+        match = _PEER.match(item)
+        if match is None:
+            raise ConfigError(variable, text, expected)
+        node, host, port = match.groups()
+        if int(node) in peers or not 0 < int(port) < 65536:
+            raise ConfigError(variable, text, expected)
+        peers[int(node)] = Address(host.strip("[]"), int(port))
     if not peers or sorted(peers) != list(range(len(peers))) or len(peers) > MAX_NODES:
-        raise ConfigError(variable, text, takes)
+        raise ConfigError(variable, text, expected)
     return peers
 
 
 def format_peers(peers: Mapping[NodeId, Address]) -> str:
-    """The text that `parse_peers` reads."""
+    """Return the text that `parse_peers` reads."""
     return ",".join(f"{node}={address}" for node, address in sorted(peers.items()))
 
 
 def tls_files(env: Mapping[str, str]) -> TlsFiles | None:
-    """Read TLS_CA, TLS_CERT and TLS_KEY; None if there are none.
+    """Read TLS_CA, TLS_CERT and TLS_KEY. Return None if none of them is set.
 
-    Raises: ConfigError if only some are there.
+    Raises: ConfigError if only some are set.
     """
     paths = [env.get(variable, "") for variable in TLS_VARIABLES]
     if not any(paths):
@@ -227,10 +236,10 @@ def tls_files(env: Mapping[str, str]) -> TlsFiles | None:
 
 @dataclass(frozen=True, slots=True)
 class LinksConfig:
-    """The configuration of the links between nodes that have none of their own.
+    """The configuration of the relay, which carries the traffic between custom nodes.
 
-    `nodes` is where the nodes accept clients, `peers` where they accept each other, and `links` where the way from one node
-    to another begins.
+    `nodes` are the addresses at which the nodes accept clients, and `peers` those at which they accept each other. `links` has,
+    for each (source, target), the address at which the relay accepts the source's connections to the target.
     """
 
     nodes: Mapping[NodeId, Address]
@@ -241,76 +250,87 @@ class LinksConfig:
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> LinksConfig:
-        """Read the environment.
+        """Read the configuration from environment variables.
 
-        Raises: ConfigError naming the variable, what it got and what it takes.
+        Raises: ConfigError with the variable, its value and what is expected.
         """
         return cls(
             parse_peers("NODES", env.get("NODES", "")),
             parse_peers("PEERS", env.get("PEERS", "")),
             parse_links(env.get("LINKS", "")),
-            _path(env, "DATA_DIR", "/data"),
-            _boolean(env, "FAULTS"),
+            _read_path(env, "DATA_DIR", "/data"),
+            _read_boolean(env, "FAULTS"),
         )
 
 
 def parse_links(text: str) -> dict[tuple[NodeId, NodeId], Address]:
-    """Read `0:1=host:port,1:0=host:port,…`: where each link begins that leads from one node to another.
+    """Read `0:1=host:port,1:0=host:port,…`: the relay's address for each pair of source and target node.
 
     Raises: ConfigError.
     """
+    expected = "0:1=host:port,1:0=host:port,… with two node ids for each link"
     links: dict[tuple[NodeId, NodeId], Address] = {}
-    for part in filter(None, (piece.strip() for piece in text.split(","))):
-        match = _LINK.match(part)
-        if match is None or not 0 < int(match[4]) < 65536:
-            raise ConfigError("LINKS", text, "0:1=host:port,1:0=host:port,… with two node ids for each link")
-        links[int(match[1]), int(match[2])] = Address(match[3], int(match[4]))
+    for item in _split_list(text):
+        match = _LINK.match(item)
+        if match is None:
+            raise ConfigError("LINKS", text, expected)
+        source, target, host, port = match.groups()
+        if not 0 < int(port) < 65536:
+            raise ConfigError("LINKS", text, expected)
+        links[int(source), int(target)] = Address(host, int(port))
     return links
 
 
+def _split_list(text: str) -> list[str]:
+    """Split a comma-separated list, ignoring whitespace and empty items."""
+    items = [item.strip() for item in text.split(",")]
+    return [item for item in items if item]
+
+
 def format_links(links: Mapping[tuple[NodeId, NodeId], Address]) -> str:
-    """The text that `parse_links` reads."""
+    """Return the text that `parse_links` reads."""
     return ",".join(f"{source}:{target}={address}" for (source, target), address in sorted(links.items()))
 
 
-def _integer(env: Mapping[str, str], name: str, default: int | None, least: int, most: int) -> int:
+def _read_integer(env: Mapping[str, str], name: str, default: int | None, minimum: int, maximum: int) -> int:
     text = env.get(name)
     if text is None or text == "":
         if default is None:
-            raise ConfigError(name, text, f"a whole number from {least} to {most}")
+            raise ConfigError(name, text, f"a whole number from {minimum} to {maximum}")
         return default
-    if not text.isascii() or not text.isdigit() or len(text) > 20 or not least <= int(text) <= most:
-        raise ConfigError(name, text, f"a whole number from {least} to {most}")
+    if not text.isascii() or not text.isdigit() or len(text) > 20 or not minimum <= int(text) <= maximum:
+        raise ConfigError(name, text, f"a whole number from {minimum} to {maximum}")
     return int(text)
 
 
-def _boolean(env: Mapping[str, str], name: str) -> bool:
+def _read_boolean(env: Mapping[str, str], name: str) -> bool:
     text = env.get(name, "0").lower()
     if text not in {"0", "1", "true", "false", ""}:
         raise ConfigError(name, text, "1 or 0")
     return text in {"1", "true"}
 
 
-def _path(env: Mapping[str, str], name: str, default: str) -> str:
+def _read_path(env: Mapping[str, str], name: str, default: str) -> str:
     text = env.get(name, default)
     if not text or "\0" in text:
         raise ConfigError(name, text, "a directory")
     return text
 
 
-def _choice(env: Mapping[str, str], name: str, choices: tuple[str, str]) -> str:
+def _read_choice(env: Mapping[str, str], name: str, choices: tuple[str, str]) -> str:
     text = env.get(name, choices[0])
     if text.lower() not in choices:
         raise ConfigError(name, text, " or ".join(choices))
     return text.lower()
 
 
-def _tunables(env: Mapping[str, str]) -> Tunables:
-    values: dict[str, Any] = {
-        tunable.name: _number(env, variable, None, *tunable.metadata["range"], whole=isinstance(tunable.default, int))
-        for variable, tunable in TUNABLES.items()
-        if variable in env
-    }
+def _read_tunables(env: Mapping[str, str]) -> Tunables:
+    values: dict[str, Any] = {}
+    for variable, tunable in TUNABLES.items():
+        if variable in env:
+            minimum, maximum = tunable.metadata["range"]
+            is_integer = isinstance(tunable.default, int)
+            values[tunable.name] = _read_number(env, variable, None, minimum, maximum, whole=is_integer)
     tunables = Tunables(**values)
     if tunables.election_max_ms <= tunables.election_min_ms:
         raise ConfigError("ELECTION_MAX_MS", tunables.election_max_ms, "more than ELECTION_MIN_MS")
@@ -325,14 +345,15 @@ HISTORY_VERSION = 1  # of the format of the histories in it
 
 @dataclass(frozen=True, slots=True)
 class LoadConfig:
-    """The configuration of a client. `rate` is messages a second, 0 as fast as they are acknowledged.
+    """The configuration of a client that generates load.
 
-    `messages` is None where nobody knows how many will come. `is_rate_default`: the rate only keeps the cluster slow enough to
-    watch (WATCH_RATE, not RATE), and ends when somebody waits for the client.
+    `rate` is in messages per second; 0 means as fast as they are acknowledged. `messages` is None if their number is not known
+    in advance. `is_rate_default` means that the rate comes from WATCH_RATE instead of RATE: it only keeps the cluster slow
+    enough to watch, and is lifted when someone waits for the client to finish.
     """
 
     id: int
-    nodes: tuple[tuple[NodeId, Address], ...]  # its own first
+    nodes: tuple[tuple[NodeId, Address], ...]  # in the order in which the client tries them
     session: str
     shared_dir: str = "/shared"
     messages: int | None = 50
@@ -350,32 +371,32 @@ class LoadConfig:
 
     @property
     def history(self) -> Path:
-        """Where its history is."""
+        """The path of this client's history."""
         return Path(self.shared_dir) / HISTORY_DIR / f"client_{self.id + 1}.jsonl"
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> LoadConfig:
-        """Read the environment.
+        """Read the configuration from environment variables.
 
-        Raises: ConfigError naming the variable, what it got and what it takes.
+        Raises: ConfigError with the variable, its value and what is expected.
         """
-        number = int(_number(env, "ID", None, 0, MAX_NODES - 1, whole=True))
-        session = env.get("SESSION") or str(number)
+        client_id = int(_read_number(env, "ID", None, 0, MAX_NODES - 1, whole=True))
+        session = env.get("SESSION") or str(client_id)
         if not is_session(session):
             raise ConfigError("SESSION", session, "1 to 64 letters, digits or _ . : -")
         text = env.get("TEXT") or "{seq}"
         if text_fault(text) is not None:
             raise ConfigError("TEXT", text, "one line of at most 16384 bytes; {seq} is replaced by the number of the message")
-        timeout = _number(env, "TIMEOUT", 0.0, 0, 1e9)
+        timeout = _read_number(env, "TIMEOUT", 0.0, 0, 1e9)
         is_rate_default = has_default_rate(env)
         return cls(
-            id=number,
-            nodes=own_first(number, parse_peers("NODES", env.get("NODES", ""))),
+            id=client_id,
+            nodes=own_first(client_id, parse_peers("NODES", env.get("NODES", ""))),
             session=session,
             shared_dir=env.get("SHARED_DIR") or "/shared",
-            messages=int(_number(env, "MESSAGES", 50, 0, MAX_SEQ // 2, whole=True)),
-            rate=_number(env, "WATCH_RATE" if is_rate_default else "RATE", 0.0, 0, 1e9),
-            in_flight=int(_number(env, "IN_FLIGHT", 1, 1, 1_000_000, whole=True)),
+            messages=int(_read_number(env, "MESSAGES", 50, 0, MAX_SEQ // 2, whole=True)),
+            rate=_read_number(env, "WATCH_RATE" if is_rate_default else "RATE", 0.0, 0, 1e9),
+            in_flight=int(_read_number(env, "IN_FLIGHT", 1, 1, 1_000_000, whole=True)),
             text=text,
             timeout=timeout or None,
             cluster=env.get("CLUSTER") or None,
@@ -384,28 +405,33 @@ class LoadConfig:
 
 
 def has_default_rate(env: Mapping[str, str]) -> bool:
-    """Whether a client with this environment sends slowly only so that it can be watched. RATE is the user's own choice."""
+    """Return True if a client with this environment is slowed down only for watching, not by the user's own RATE."""
     return bool(env.get("WATCH_RATE")) and not env.get("RATE")
 
 
-def own_first(number: int, nodes: Mapping[NodeId, Address]) -> tuple[tuple[NodeId, Address], ...]:
-    """The nodes in the order in which a client tries them: its own, then those after it.
+def own_first(client_id: int, nodes: Mapping[NodeId, Address]) -> tuple[tuple[NodeId, Address], ...]:
+    """Return the nodes in the order in which a client tries them: its own node, then the following ones, wrapping around.
 
-    Its own node has the same number. Where there are more clients than nodes, they begin again with the first.
+    A client's own node is the one with the same id. If there is none, the clients are distributed round-robin.
     """
-    own = number if number in nodes else sorted(nodes)[number % len(nodes)]
-    ring = sorted(nodes, key=lambda node: (node - own) % MAX_NODES)
-    return tuple((node, nodes[node]) for node in ring)
+    own_node = client_id
+    if own_node not in nodes:
+        own_node = sorted(nodes)[client_id % len(nodes)]
+    ordered = sorted(nodes, key=lambda node: (node - own_node) % MAX_NODES)
+    return tuple((node, nodes[node]) for node in ordered)
 
 
-def _number(
-    env: Mapping[str, str], name: str, default: float | None, least: float, most: float, *, whole: bool = False
+def _read_number(
+    env: Mapping[str, str], name: str, default: float | None, minimum: float, maximum: float, *, whole: bool = False
 ) -> float:
-    text = env.get(name) or ("" if default is None else repr(default))
+    text = env.get(name, "")
+    if not text and default is not None:
+        text = repr(default)
     try:
         value = int(text) if whole else float(text)
     except ValueError:
-        value = math.nan
-    if not least <= value <= most:
-        raise ConfigError(name, env.get(name), f"a {'whole ' if whole else ''}number from {least:.16g} to {most:.16g}")
+        value = math.nan  # fails the range check below
+    if not minimum <= value <= maximum:
+        kind = "whole number" if whole else "number"
+        raise ConfigError(name, env.get(name), f"a {kind} from {minimum:.16g} to {maximum:.16g}")
     return value

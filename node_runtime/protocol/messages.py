@@ -1,8 +1,7 @@
-"""The data types of the protocol: messages, rounds, turns, and the messages between peers.
+"""The data types of the protocol: clients' messages, rounds, turns, and the messages between peers.
 
-Everything here is immutable. A `Message` is a tuple in the order of its sort key, so that `sorted()` is the
-order inside a round. Times are integer microseconds of the client's clock; ticks are integer microseconds of
-the node's monotonic clock; offsets and sizes are bytes in the shared file.
+Everything here is immutable. Times are microseconds on a client's clock, and ticks are microseconds on a node's monotonic
+clock. Offsets and sizes are bytes in the shared file.
 """
 
 from __future__ import annotations
@@ -20,12 +19,15 @@ NodeId = int
 Digest = bytes
 
 DIGEST_SIZE = 16
-KEY_SIZE = 32  # of the SHA-256 that stands for a public key
-GENESIS: Digest = bytes(DIGEST_SIZE)
+KEY_SIZE = 32  # a public key is identified by its SHA-256
+GENESIS: Digest = bytes(DIGEST_SIZE)  # the parent digest of the first round
 
-LEVEL = 1  # the highest level of the log that this version can follow; at 1, journals may be compacted (docs/decisions/0011)
-THE_FILE = 0  # in place of the round of a checkpoint
-THE_ROUNDS = 2**64 - 1  # the same; versions before 0.3.0 answer that they have no such checkpoint
+# The highest level of the log format that this version supports. At level 1, journals may be compacted (docs/decisions/0011).
+LEVEL = 1
+
+# Special values of `Fetch.checkpoint`, which otherwise is the round of a checkpoint.
+THE_FILE = 0
+THE_ROUNDS = 2**64 - 1  # versions before 0.3.0 answer that they have no such checkpoint
 
 MAX_NODES = 64
 MAX_MESSAGE = 16 * 1024
@@ -34,11 +36,14 @@ MAX_SEQ = 2**53
 MAX_TIME = 2**53
 
 Row = tuple[int, int | None, int | None]
-"""A message: seq, round, offset in the file; the last two are None if they are unknown."""
+"""Where a message is: (seq, round, offset in the file). The last two are None if they are unknown."""
 
 
 class Message(NamedTuple):
-    """One client message; `block` is its two lines in the shared file, rendered once where it was taken in."""
+    """A client's message. The fields are in the order of the sort key, so `sorted()` gives the order within a round.
+
+    `node` is the node that received it from the client. That node renders `block`, the message's two lines in the shared file.
+    """
 
     time: int
     node: NodeId
@@ -48,20 +53,20 @@ class Message(NamedTuple):
 
 
 new_message: Callable[[Iterable[Any]], Message] = partial(tuple.__new__, Message)
-"""`Message._make` without a line of Python: these are made by the hundred thousand a second."""
+"""Like `Message._make`, but runs no Python code. A node creates hundreds of thousands of messages per second."""
 
 
 class Policy(IntEnum):
-    """Who writes a round: each node its own messages in order, or the node with the earliest message all."""
+    """Who writes a round: with TURNS each node writes its own messages, with WINNER the node of the earliest one writes all."""
 
     TURNS = 0
     WINNER = 1
 
 
 class Member(NamedTuple):
-    """Who may take part: the node in `seat` with this `journal`. One that is no `voter` yet is a learner.
+    """A member of the cluster: a node id, and the id of that node's journal. A member that is not a `voter` is a learner.
 
-    `address` is where others find it, `host:port`, or empty; what a node was configured with counts more.
+    `address` is its `host:port` for peers, or empty. An address from a node's own configuration takes precedence.
     """
 
     seat: NodeId
@@ -71,12 +76,12 @@ class Member(NamedTuple):
 
 
 ANY_JOURNAL = bytes(16)
-"""Stands for the journal that a first member started with, where no list of members names it yet."""
+"""The placeholder for a journal id that is not known yet, as for an initial member before any list of members names it."""
 
 
 @value
 class SessionSpans:
-    """The sessions of a round, as columns: each has so many messages (`counts`), with the numbers from its first one on."""
+    """The sessions of a round, as columns: session `names[i]` has `counts[i]` messages, numbered from `firsts[i]` on."""
 
     names: tuple[str, ...] = ()
     firsts: tuple[int, ...] = ()
@@ -86,50 +91,55 @@ class SessionSpans:
         return zip(self.names, self.firsts, self.counts, strict=True)
 
     def lasts(self) -> Iterable[int]:
-        """The last number of each session."""
-        has_one_each = self.counts.count(1) == len(self.counts)
-        return self.firsts if has_one_each else [first + count - 1 for _, first, count in self]
+        """Return the last sequence number of each session."""
+        has_one_message_each = self.counts.count(1) == len(self.counts)
+        if has_one_message_each:
+            return self.firsts
+        return [first + count - 1 for _, first, count in self]
 
 
 @value
 class Round:
-    """One entry of the replicated log: the sorted messages that are voted on together.
+    """One entry of the replicated log: a sorted batch of messages that is voted on as a whole.
 
-    `encoded` is the exact byte string that is digested, sent and stored. The columns are views of it, one item for each of the
-    `count` messages; the messages' blocks are its end, from byte `body` on. The round's bytes stand from `offset` to `end` in
-    the shared file, `size` bytes with the separator. A no-op has no messages and size 0, and so has a round that changes the
-    `members`; it may expel a key, the SHA-256 of the public key of a node that left (rule 86). `parent` is the digest of the
-    round before, so equal digests mean equal logs (rule 16).
+    Two kinds of round have no messages and size 0: the no-op of a new leader, and a round that changes the `members`.
     """
 
     index: int
     term: int
-    parent: Digest
+    parent: Digest  # the digest of the previous round, so equal digests mean equal logs (invariant 16)
     policy: Policy
+
+    # The round occupies the bytes [offset, end) of the shared file. `size` includes the separator.
     offset: int
     size: int
     end: int
-    count: int
+
+    count: int  # of messages
     sessions: SessionSpans
+    # Columns with one item per message.
     times: array[int]
     nodes: array[int]
-    session_of: array[int]
-    lengths: array[int]
-    body: int
-    encoded: bytes = field(repr=False)
+    session_of: array[int]  # indexes into `sessions`
+    lengths: array[int]  # of the blocks
+
+    body: int  # the position in `encoded` from which the messages' blocks follow
+    encoded: bytes = field(repr=False)  # the exact bytes that are hashed, sent and stored
     digest: Digest = GENESIS
+
+    # Only in a round that changes the members.
     members: tuple[Member, ...] = ()
-    expelled: bytes = b""
-    level: int = 0  # a round that lists the members may also raise the level of the log
+    expelled: bytes = b""  # the SHA-256 of a removed node's public key, which is refused from now on (invariant 86)
+    level: int = 0  # the new level of the log format, if this round raises it
 
     @property
     def blocks(self) -> bytes:
-        """The messages' blocks, one behind the other."""
+        """The blocks of all messages, concatenated."""
         return self.encoded[self.body :]
 
 
 class Turn(NamedTuple):
-    """One permission to write: messages [first, last) of a round, bytes [start, end) of the shared file."""
+    """One writer's part of a round: the messages [first, stop), which are the bytes [start, end) of the shared file."""
 
     number: int
     writer: NodeId
@@ -142,14 +152,14 @@ class Turn(NamedTuple):
 new_turn: Callable[[Iterable[Any]], Turn] = partial(tuple.__new__, Turn)
 
 
-# --- messages between peers (each has the sender's term; compare it first, rule 6) ---
+# --- messages between peers: each has a term, which the receiver compares with its own first (invariant 6) ---
 
 
 @value
 class VoteRequest:
-    """A (pre-)candidate asks for a vote in `term` (Raft section 3.4; PreVote: thesis section 9.6).
+    """Raft's RequestVote: a candidate asks for a vote in `term`. With `pre`, it only asks whether it would get one.
 
-    `handover`: the leader itself has asked it to stand, so nobody has to be loyal to that leader.
+    `handover` means that the leader has asked the candidate to take over, so a node may vote even though it hears that leader.
     """
 
     term: int
@@ -161,9 +171,10 @@ class VoteRequest:
 
 @value
 class VoteReply:
-    """The answer; `asked` is the term that the request named, so that old answers count nothing (rule 4).
+    """The reply to a `VoteRequest`.
 
-    `journal` names the voter's journal: another one in the same seat is another voter (rule 76).
+    `requested_term` is the term of the request, so that a reply from an earlier election is not counted (invariant 4).
+    `journal` is the id of the voter's journal; the same node id with another journal is another voter (invariant 76).
     """
 
     term: int
@@ -175,10 +186,10 @@ class VoteReply:
 
 @value
 class Ballot:
-    """The leader proposes rounds that follow (`prev_index`, `prev_digest`); without rounds it is a heartbeat.
+    """Raft's AppendEntries: the leader proposes `rounds`, which follow round `prev_index`. Without rounds it is a heartbeat.
 
-    `decided`, `written` and `synced` are the leader's, each the index of a round: the last one decided, the last
-    one known to be in the shared file, the last one known to be fsynced there.
+    `request` is echoed in the `Vote`. `decided`, `written` and `synced` are the last rounds that the leader knows to be decided
+    (Raft's leaderCommit), in the shared file, and fsynced there.
     """
 
     term: int
@@ -193,25 +204,25 @@ class Ballot:
 
 
 class No(IntEnum):
-    """Why a node votes no."""
+    """The result of checking a ballot: YES, or the reason for rejecting it."""
 
     YES = 0
-    STALE_TERM = 1
-    GAP = 2
-    CONFLICT = 3
-    UNSORTED = 4
-    SESSION = 5
-    OFFSET = 6
-    PARENT = 7
-    MEMBERS = 8
+    STALE_TERM = 1  # the sender's term is over
+    GAP = 2  # the log lacks the previous round
+    CONFLICT = 3  # the log has a different previous round
+    UNSORTED = 4  # the messages are not in order
+    SESSION = 5  # a session has a duplicate or a gap
+    OFFSET = 6  # the round does not start where the previous one ends in the file
+    PARENT = 7  # the round's parent digest or term does not fit the previous round
+    MEMBERS = 8  # the list of members changes more than one voter
 
 
 @value
 class Vote:
-    """The answer to a ballot, sent after the rounds are fsynced.
+    """The reply to a `Ballot`, sent after its rounds are fsynced.
 
-    Yes: `index` is the last round confirmed by that ballot. No: `index` is the last round that the leader may
-    try next as `prev_index`. `journal` is the one that holds the rounds (rule 76).
+    If the ballot was accepted, `index` is the last round that it confirmed. Otherwise `index` is the round that the leader
+    should try next as `prev_index`. `journal` is the id of the journal that holds the rounds (invariant 76).
     """
 
     term: int
@@ -223,7 +234,7 @@ class Vote:
 
 @value
 class Forward:
-    """A node hands messages of its clients to the leader, in order; a repeat does no harm (rule 35)."""
+    """A node passes its clients' messages to the leader, in order. The leader drops duplicates (invariant 35)."""
 
     term: int
     messages: tuple[Message, ...]
@@ -231,9 +242,9 @@ class Forward:
 
 @value
 class Grant:
-    """Hands a turn to its writer. Only decided rounds are granted; `digest` proves that both hold the same one.
+    """The permission to write a turn. Only decided rounds are granted, and `digest` proves that both nodes hold the same round.
 
-    `attempt` counts the leader's grants anew of this round; `absent` are nodes whose turns the leader writes.
+    `attempt` counts how often the leader has granted this round again. `absent` are the nodes whose turns the leader writes.
     """
 
     term: int
@@ -246,7 +257,7 @@ class Grant:
 
 @value
 class Written:
-    """A writer reports: turn `turn` of `round` and all before it are in the file; `last`: that was its last turn.
+    """A writer's report that turn `turn` of a round and all before it are in the file. `is_last`: so is the whole round.
 
     As in a grant, `digest` proves to a receiver that holds the same round that the round is decided.
     """
@@ -261,7 +272,7 @@ class Written:
 
 @value
 class TurnRefused:
-    """A writer cannot take its turn: it lacks the round, or the file is shorter (`short`) than the turn's start."""
+    """A writer cannot write its turn. With `short`, the file ends before the turn's start, and the leader has to repair it."""
 
     term: int
     round: int
@@ -272,7 +283,7 @@ class TurnRefused:
 
 @value
 class ReadRequest:
-    """A node asks the leader up to which round the log is decided; `number` counts its requests."""
+    """A node asks the leader how far the log is decided. `number` identifies the request."""
 
     term: int
     number: int
@@ -280,9 +291,10 @@ class ReadRequest:
 
 @value
 class ReadReply:
-    """The answer, confirmed with a majority after the request: rounds up to `round` are decided and in the file.
+    """The reply to a `ReadRequest`: the rounds up to `round` are decided and in the file.
 
-    As in a grant, `digest` proves that both hold the same round.
+    The leader has confirmed with a majority, after the request arrived, that it still leads. As in a grant, `digest` proves
+    that both nodes hold the same round.
     """
 
     term: int
@@ -293,7 +305,7 @@ class ReadReply:
 
 @value
 class Invite:
-    """Says who the members are and where. Whom it lists as a learner may join with an empty journal."""
+    """Tells a node who the members are, and their addresses. A node listed as a learner may join with an empty journal."""
 
     term: int
     members: tuple[Member, ...]
@@ -301,7 +313,7 @@ class Invite:
 
 @value
 class Joins:
-    """A node that was invited names its journal to the leader."""
+    """An invited node tells the leader the id of its journal."""
 
     term: int
     journal: bytes
@@ -309,14 +321,14 @@ class Joins:
 
 @value
 class TakeOver:
-    """The leader asks a node that has its whole log to stand for election at once (Raft's TimeoutNow, thesis section 3.10)."""
+    """The leader asks a node that has its whole log to start an election at once (thesis section 3.10)."""
 
     term: int
 
 
 @value
 class Compacted:
-    """The leader's log begins behind this round: whoever lacks it has to fetch a checkpoint."""
+    """The leader has deleted its log up to this round. A node that lacks the round has to fetch a checkpoint."""
 
     term: int
     round: int
@@ -325,9 +337,10 @@ class Compacted:
 
 @value
 class Fetch:
-    """Asks for `size` bytes of the checkpoint of a round, or of `THE_FILE`; with a size of 0, for the newest checkpoint.
+    """Asks for `size` bytes at `offset` of the checkpoint of a round, or of the file if `checkpoint` is `THE_FILE`.
 
-    With `THE_ROUNDS`, it asks for about `size` bytes of decided rounds, and `offset` is the first of them.
+    A size of 0 asks for the newest checkpoint. With `THE_ROUNDS`, it asks for about `size` bytes of decided rounds, starting
+    with round `offset`.
     """
 
     term: int
@@ -338,7 +351,7 @@ class Fetch:
 
 @value
 class Piece:
-    """The answer, with less `data` if the sender lacks it; `total` is the checkpoint's size, or a number of rounds."""
+    """The reply to a `Fetch`. `data` is short if the sender lacks it. `total` is the checkpoint's size or a round count."""
 
     term: int
     checkpoint: int
@@ -369,9 +382,9 @@ PeerMessage = (
 
 @value
 class HardState:
-    """What must survive a restart beside the rounds (rule 1).
+    """Raft's persistent state apart from the log. It is fsynced before any message that depends on it is sent (invariant 1).
 
-    `recovering`: the journal lost rounds that this node may have voted for (rule 21).
+    `recovering` means that the journal has lost rounds that this node may have voted for (invariant 21).
     """
 
     term: int = 0

@@ -1,7 +1,7 @@
-"""A round to bytes and back: these bytes are digested, sent and stored (docs/PROTOCOL.md).
+"""Encodes and decodes rounds. The encoded bytes are what is hashed, sent and stored (docs/PROTOCOL.md).
 
-They are a header, the sessions, four columns of integers and the blocks, so that a follower checks and stores a round without
-touching the messages one by one. Every length is checked against what is left before memory is taken (rule 51).
+A round consists of a header, the sessions, four columns of integers, and the blocks. With columns, a follower can check and
+store a round without a Python loop over its messages. Every length is checked before memory is allocated (invariant 51).
 """
 
 from __future__ import annotations
@@ -33,127 +33,151 @@ from node_runtime.protocol.messages import (
 from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
 
 MAX_ROUND_MESSAGES = 65_536
-_ROUND = struct.Struct("<QQ16sBQQHI")
-_SPAN_FIELDS = "QI"  # behind the name of a session: its first number, and how many messages it has
+_ROUND = struct.Struct("<QQ16sBQQHI")  # index, term, parent, policy, offset, size, number of sessions, number of messages
+_SPAN_FIELDS = "QI"  # after the name of a session: its first sequence number, and its number of messages
 _SPAN = struct.Struct(f"<{_SPAN_FIELDS}")
-_MEMBER = struct.Struct("<B?16sB")  # seat, whether it votes, journal, length of the address
+_MEMBER = struct.Struct("<B?16sB")  # node id, whether it votes, journal, length of the address
 _ADDRESS = re.compile(rb"[A-Za-z0-9_.:\[\]-]*\Z")
-_LATER = bytes((MAX_NODES,))  # from here on, what stands in front of the members names a kind of round (docs/decisions/0011)
-_LEVEL = bytes((254, LEVEL))  # in front of the members and of an expelled key: the log has this level from here on
-_EXPELLED = b"\xff"  # in front of the members, where a seat would be: an expelled key follows
+
+# A list of members starts with a node id. A first byte that is too large for an id is a tag instead (docs/decisions/0011).
+_FIRST_TAG = bytes((MAX_NODES,))
+_LEVEL_TAG = bytes((254, LEVEL))  # the log has this level from here on; this tag comes first
+_REVOKED_KEY_TAG = b"\xff"  # a revoked key follows
+
 _U32 = struct.Struct("<I")
-_PLACES = array("I", range(MAX_ROUND_MESSAGES))
+_ASCENDING = array("I", range(MAX_ROUND_MESSAGES))  # the session indexes of a round in which each session has one message
 _POLICIES = tuple(Policy)
-_time_of, _node_of, _session_of, _seq_of, _block_of = map(attrgetter, Message._fields)
+
+_time_of = attrgetter("time")
+_node_of = attrgetter("node")
+_session_of = attrgetter("session")
+_seq_of = attrgetter("seq")
+_block_of = attrgetter("block")
 
 
 def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[Message]) -> Round:
-    """Make a round of messages that are sorted already and whose sessions' numbers have no gaps."""
-    sessions, session_of = _sessions_of(messages)
-    times, nodes = array("q", map(_time_of, messages)), array("H", map(_node_of, messages))
-    texts = list(map(_block_of, messages))
-    lengths = array("I", map(len, texts))
-    written = sum(lengths)
-    size = written + len(SEPARATOR) if messages else 0
-    head = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions.names), len(times))
-    spans = map(add, map(name_bytes, sessions.names), map(_SPAN.pack, sessions.firsts, sessions.counts))
-    encoded = b"".join((head, *spans, column_bytes(times, nodes, session_of, lengths), *texts))
+    """Build a round from messages that are already sorted, and have no gaps within a session."""
+    sessions, session_indexes = _index_sessions(messages)
+    times = array("q", map(_time_of, messages))
+    nodes = array("H", map(_node_of, messages))
+    blocks = list(map(_block_of, messages))
+    lengths = array("I", map(len, blocks))
+    block_bytes = sum(lengths)
+    size = block_bytes + len(SEPARATOR) if messages else 0
+
+    header = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions.names), len(messages))
+    encoded_names = map(name_bytes, sessions.names)
+    encoded_spans = map(_SPAN.pack, sessions.firsts, sessions.counts)
+    encoded_sessions = map(add, encoded_names, encoded_spans)
+    columns = column_bytes(times, nodes, session_indexes, lengths)
+    encoded = b"".join((header, *encoded_sessions, columns, *blocks))
     return Round(
-        index,
-        term,
-        parent,
-        policy,
-        offset,
-        size,
-        offset + size,
-        len(times),
-        sessions,
-        times,
-        nodes,
-        session_of,
-        lengths,
-        len(encoded) - written,
-        encoded,
-        digest_of(encoded),
+        index=index,
+        term=term,
+        parent=parent,
+        policy=policy,
+        offset=offset,
+        size=size,
+        end=offset + size,
+        count=len(messages),
+        sessions=sessions,
+        times=times,
+        nodes=nodes,
+        session_of=session_indexes,
+        lengths=lengths,
+        body=len(encoded) - block_bytes,
+        encoded=encoded,
+        digest=digest_of(encoded),
     )
 
 
-def _sessions_of(messages: Sequence[Message]) -> tuple[SessionSpans, array[int]]:
-    """The sessions in the order of their first messages, and for each message the place of its session."""
-    names = tuple(map(_session_of, messages))
-    count_of = Counter(names)
-    places, counts = range(len(count_of)), tuple(count_of.values())
-    if len(places) == len(names):
-        return SessionSpans(names, tuple(map(_seq_of, messages)), counts), array("I", places)
-    first_of = dict(zip(reversed(names), map(_seq_of, reversed(messages)), strict=True))
-    place_of = dict(zip(count_of, places, strict=True))
-    sessions = SessionSpans(tuple(count_of), tuple(map(first_of.__getitem__, count_of)), counts)
-    return sessions, array("I", map(place_of.__getitem__, names))
+def _index_sessions(messages: Sequence[Message]) -> tuple[SessionSpans, array[int]]:
+    """Return the sessions in the order of their first messages, and for each message the index of its session."""
+    message_sessions = tuple(map(_session_of, messages))
+    count_by_session = Counter(message_sessions)
+    counts = tuple(count_by_session.values())
+    indexes = range(len(counts))
+    if len(counts) == len(messages):
+        # Fast path: each session has one message.
+        return SessionSpans(message_sessions, tuple(map(_seq_of, messages)), counts), array("I", indexes)
+    names = tuple(count_by_session)
+    # In a dict the last value wins, so fill it backwards to get the first number of each session.
+    first_by_session = dict(zip(reversed(message_sessions), map(_seq_of, reversed(messages)), strict=True))
+    first_seqs = tuple(map(first_by_session.__getitem__, names))
+    index_by_session = dict(zip(names, indexes, strict=True))
+    session_indexes = array("I", map(index_by_session.__getitem__, message_sessions))
+    return SessionSpans(names, first_seqs, counts), session_indexes
 
 
 def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
-    """The round behind `last` that changes who the members are: no messages, and the whole new list in place of blocks.
+    """Build the round after `last` that changes the members. It has no messages, and the whole new list instead of blocks.
 
-    In front of the list is the key of a node that leaves, if it is to open nothing any more.
+    The list may be preceded by a new level of the log format, and by the revoked key of a removed node.
     """
-    index, offset, none = last.index + 1, last.end, array("I")
-    encoded = _ROUND.pack(index, term, last.digest, last.policy, offset, 0, 0, 0)
-    encoded += (_LEVEL if level else b"") + (_EXPELLED + expelled if expelled else b"") + encode_members(members)
+    index = last.index + 1
+    encoded = _ROUND.pack(index, term, last.digest, last.policy, last.end, 0, 0, 0)
+    if level:
+        encoded += _LEVEL_TAG
+    if expelled:
+        encoded += _REVOKED_KEY_TAG + expelled
+    encoded += encode_members(members)
     return Round(
-        index,
-        term,
-        last.digest,
-        last.policy,
-        offset,
-        0,
-        offset,
-        0,
-        SessionSpans(),
-        array("q"),
-        array("H"),
-        none,
-        none,
-        len(encoded),
-        encoded,
-        digest_of(encoded),
-        members,
-        expelled,
-        level,
+        index=index,
+        term=term,
+        parent=last.digest,
+        policy=last.policy,
+        offset=last.end,
+        size=0,
+        end=last.end,
+        count=0,
+        sessions=SessionSpans(),
+        times=array("q"),
+        nodes=array("H"),
+        session_of=array("I"),
+        lengths=array("I"),
+        body=len(encoded),
+        encoded=encoded,
+        digest=digest_of(encoded),
+        members=members,
+        expelled=expelled,
+        level=level,
     )
 
 
 def encode_members(members: Iterable[Member]) -> bytes:
-    """Members one behind the other, as a round or an invitation ends with them."""
-    return b"".join(
-        _MEMBER.pack(seat, voter, journal, len(address)) + address.encode("ascii") for seat, journal, voter, address in members
-    )
+    """Encode a list of members, as it appears at the end of a round or of an invitation."""
+    encoded = b""
+    for member in members:
+        encoded += _MEMBER.pack(member.seat, member.voter, member.journal, len(member.address))
+        encoded += member.address.encode("ascii")
+    return encoded
 
 
 def decode_members(data: bytes) -> tuple[Member, ...]:
-    """The members that fill `data`, at least one voter among them, their seats ascending.
+    """Decode a list of members that fills `data`. It must have at least one voter, and ascending node ids.
 
     Raises: PeerProtocolError.
     """
     members: list[Member] = []
-    at = 0
-    while at < len(data):
-        if len(data) - at < _MEMBER.size:
-            raise PeerProtocolError("a list of members is cut short")
-        seat, voter, journal, length = _MEMBER.unpack_from(data, at)
-        at += _MEMBER.size
-        address = data[at : at + length]
-        at += length
+    position = 0
+    while position < len(data):
+        if len(data) - position < _MEMBER.size:
+            raise PeerProtocolError("truncated list of members")
+        node_id, voter, journal, length = _MEMBER.unpack_from(data, position)
+        position += _MEMBER.size
+        address = data[position : position + length]
+        position += length
         if len(address) != length or not _ADDRESS.match(address):
             raise PeerProtocolError("a member has no valid address")
-        members.append(Member(seat, journal, voter, address.decode("ascii")))
-    seats = [member.seat for member in members]
-    if seats != sorted(set(seats)) or not any(member.voter for member in members) or max(seats) >= MAX_NODES:
-        raise PeerProtocolError("a list of members contradicts itself")
+        members.append(Member(node_id, journal, voter, address.decode("ascii")))
+    node_ids = [member.seat for member in members]
+    if node_ids != sorted(set(node_ids)) or not any(member.voter for member in members) or max(node_ids) >= MAX_NODES:
+        raise PeerProtocolError("invalid list of members")
     return tuple(members)
 
 
 def decode_round(encoded: bytes) -> Round:
-    """Read one round and check that its parts fit together.
+    """Decode one round, and check that its parts are consistent.
 
     Raises: PeerProtocolError.
     """
@@ -162,80 +186,120 @@ def decode_round(encoded: bytes) -> Round:
     if policy >= len(_POLICIES):
         raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
     if count > MAX_ROUND_MESSAGES:
-        raise PeerProtocolError("a round's header is out of bounds")
+        raise PeerProtocolError("a round has too many messages")
     sessions = SessionSpans(*reader.names(session_count, _SPAN_FIELDS))
-    times, nodes, session_of, lengths = reader.columns("qHII", count)
-    body = reader.at
+    times, nodes, session_indexes, lengths = reader.columns("qHII", count)
+    blocks_start = reader.at
+
     members: tuple[Member, ...] = ()
-    expelled, level = b"", 0
-    if not count and body < len(encoded):
-        (members, expelled, level), body = _decode_change(index, encoded[body:]), len(encoded)
-    place, columns = (offset, size, offset + size), (times, nodes, session_of, lengths)
-    change, digest = (members, expelled, level), digest_of(encoded)
-    round_ = Round(index, term, parent, _POLICIES[policy], *place, count, sessions, *columns, body, encoded, digest, *change)
-    if not _is_whole(round_):
-        raise PeerProtocolError(f"round {index} contradicts itself")
+    revoked_key = b""
+    level = 0
+    if not count and blocks_start < len(encoded):
+        members, revoked_key, level = _decode_member_change(index, encoded[blocks_start:])
+        blocks_start = len(encoded)
+
+    # The arguments are positional, because that is faster and every follower does this for every round.
+    round_ = Round(
+        index,
+        term,
+        parent,
+        _POLICIES[policy],
+        offset,
+        size,
+        offset + size,
+        count,
+        sessions,
+        times,
+        nodes,
+        session_indexes,
+        lengths,
+        blocks_start,
+        encoded,
+        digest_of(encoded),
+        members,
+        revoked_key,
+        level,
+    )
+    if not _is_consistent(round_):
+        raise PeerProtocolError(f"round {index} is inconsistent")
     return round_
 
 
-def _is_whole(round_: Round) -> bool:
-    """Whether header, sessions, columns and blocks say the same."""
-    written = len(round_.encoded) - round_.body
-    names, firsts, counts = round_.sessions.names, round_.sessions.firsts, round_.sessions.counts
+def _is_consistent(round_: Round) -> bool:
+    """Return True if the header, the sessions, the columns and the blocks agree, and all values are in range."""
+    names = round_.sessions.names
+    first_seqs = round_.sessions.firsts
+    counts = round_.sessions.counts
     if not round_.count or not names:
         return not (round_.count or names or round_.size)
-    has_one_each = counts.count(1) == len(counts) and round_.session_of == _PLACES[: len(counts)]
+
+    block_bytes = len(round_.encoded) - round_.body
+    if sum(round_.lengths) != block_bytes or round_.size != block_bytes + len(SEPARATOR):
+        return False
+
+    # Each session has as many messages as it says. Counting is slow, so the common case is tested first.
+    has_one_message_each = counts.count(1) == len(counts) and round_.session_of == _ASCENDING[: len(counts)]
+    if not has_one_message_each and dict(Counter(round_.session_of)) != dict(enumerate(counts)):
+        return False
+
     return (
-        sum(round_.lengths) == written == round_.size - len(SEPARATOR)
-        and (has_one_each or dict(Counter(round_.session_of)) == dict(enumerate(counts)))
-        and len(set(names)) == len(names)
-        and min(firsts) > 0
-        and max(map(add, firsts, counts)) <= MAX_SEQ + 1
+        len(set(names)) == len(names)
+        and min(first_seqs) > 0
+        and max(map(add, first_seqs, counts)) <= MAX_SEQ + 1
         and max(round_.nodes) < MAX_NODES
         and 0 <= min(round_.times) <= max(round_.times) <= MAX_TIME
         and min(round_.lengths) > 0
     )
 
 
-def _decode_change(index: int, data: bytes) -> tuple[tuple[Member, ...], bytes, int]:
-    """Members, expelled key and level of a round without messages."""
-    level, expelled = 0, b""
-    if data.startswith(_LEVEL):
-        level, data = LEVEL, data[len(_LEVEL) :]
-    if data.startswith(_EXPELLED):
-        expelled, data = data[1 : 1 + KEY_SIZE], data[1 + KEY_SIZE :]
-    if data[:1] >= _LATER:
+def _decode_member_change(index: int, data: bytes) -> tuple[tuple[Member, ...], bytes, int]:
+    """Return the members, the revoked key and the level from the end of a round without messages."""
+    level = 0
+    if data.startswith(_LEVEL_TAG):
+        level = LEVEL
+        data = data.removeprefix(_LEVEL_TAG)
+    revoked_key = b""
+    if data.startswith(_REVOKED_KEY_TAG):
+        data = data.removeprefix(_REVOKED_KEY_TAG)
+        revoked_key = data[:KEY_SIZE]
+        data = data[KEY_SIZE:]
+    if data[:1] >= _FIRST_TAG:
         raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
-    return decode_members(data), expelled, level
+    return decode_members(data), revoked_key, level
 
 
 def digest_of(encoded: bytes) -> Digest:
-    """The digest of a round; it covers the parent's digest, so it covers the whole log so far (rule 16)."""
+    """Return the digest of an encoded round. It includes the parent's digest, so it covers the whole log (invariant 16)."""
     return hashlib.sha256(encoded).digest()[:DIGEST_SIZE]
 
 
 def messages_of(round_: Round) -> Iterator[Message]:
-    """The messages of a round, one by one, in order."""
-    expected = list(round_.sessions.firsts)
+    """Yield the messages of a round in order."""
+    next_seqs = list(round_.sessions.firsts)
     start = round_.body
-    for time, node, place, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
-        yield Message(time, node, round_.sessions.names[place], expected[place], round_.encoded[start : start + length])
+    for time, node, session_index, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
+        session = round_.sessions.names[session_index]
+        yield Message(time, node, session, next_seqs[session_index], round_.encoded[start : start + length])
         start += length
-        expected[place] += 1
+        next_seqs[session_index] += 1
 
 
 def rendered(round_: Round) -> bytes:
-    """The bytes of a round in the shared file."""
+    """Return the bytes of a round in the shared file."""
     return round_.blocks + SEPARATOR if round_.size else b""
 
 
 def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
-    """Rounds one behind the other, each with its length in front: in pieces, to be copied only once."""
-    return [piece for round_ in rounds for piece in (_U32.pack(len(round_.encoded)), round_.encoded)]
+    """Encode rounds, each preceded by its length. Return a list of chunks, so that the caller's `join` is the only copy."""
+    chunks: list[bytes] = []
+    for round_ in rounds:
+        chunks.append(_U32.pack(len(round_.encoded)))
+        chunks.append(round_.encoded)
+    return chunks
 
 
 def read_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
-    """The rounds that fill the rest of a reader.
+    """Decode `count` rounds, which must fill the rest of the reader.
 
     Raises: PeerProtocolError.
     """
@@ -245,7 +309,7 @@ def read_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
 
 
 def unpack_rounds(data: bytes, count: int) -> tuple[Round, ...]:
-    """The rounds whose pieces `pack_rounds` made.
+    """Decode `count` rounds that `pack_rounds` has encoded.
 
     Raises: PeerProtocolError.
     """

@@ -10,5 +10,8 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def value(cls: type[T]) -> type[T]:
-    """A dataclass that the type checker holds to be frozen; at run time nothing watches, which makes it four times as cheap."""
+    """Make a class a dataclass with slots, which the type checker treats as frozen.
+
+    It is not frozen at run time, because that would make instances four times as expensive to create.
+    """
     return dataclass(slots=True, unsafe_hash=True)(cls)

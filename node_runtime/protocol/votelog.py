@@ -1,7 +1,7 @@
-"""The vote log: one JSON object a line, one line an event, at most a few a round (docs/VOTELOG.md).
+"""The format of the vote log: one JSON object per line and event, with at most a few events per round (docs/VOTELOG.md).
 
-Every event has `ts` (Unix seconds of the node's wall clock), `mono` (microseconds of its monotonic clock),
-`node`, `event` and `term`. `EVENTS` names what else belongs to each. Durations end in `_us`.
+Every event has `ts` (Unix seconds on the node's wall clock), `mono` (microseconds on its monotonic clock), `node`, `event` and
+`term`. `EVENTS` lists the other fields of each event. The names of durations end in `_us`.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Any
 Event = dict[str, Any]
 VERSION = 1  # of this format; each `start` event names it
 
-# event -> its own fields. Nodes in mappings are text keys, as JSON wants it.
+# The fields of each event. Node ids that are keys of a mapping are strings, as JSON requires.
 EVENTS: dict[str, tuple[str, ...]] = {
     "start": ("version", "cluster", "nodes", "pid", "writer", "decided", "last", "synced", "recovering", "joins"),
     "stop": ("reason",),
     "peer_up": ("peer",),
     "peer_down": ("peer", "reason"),
-    "election": ("pre",),  # this node stands (pre: asks whether it could win)
-    "voted": ("candidate",),  # this node gave its vote of the term
+    "election": ("pre",),  # this node started an election (pre: a pre-vote)
+    "voted": ("candidate",),  # this node voted in an election
     "leader": ("votes", "took_us"),  # this node won; votes = ids
     "follow": ("leader",),  # this node heard a new leader
     "step_down": ("reason",),
@@ -35,38 +35,38 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "members": ("round", "voters", "learners"),  # a leader proposed a new list of members
     "handover": ("to", "ok"),  # a leader asked another node to take over, or gave up waiting for it
     "repair": ("start", "end", "changed"),  # a new leader compared the file with the log
-    "file_error": ("error", "retry_us"),  # the disk of the shared file refused a call
+    "file_error": ("error", "retry_us"),  # an operation on the file failed with a disk error
     "file_recovered": (),  # it works again
     "restored": ("last",),  # a node with a damaged journal has fetched it again
     "damage": ("part", "start", "end"),  # rounds of its journal, a checkpoint or bytes of the file are damaged
-    "repaired": ("part", "start", "end"),  # they are sound again
+    "repaired": ("part", "start", "end"),  # they have been repaired
     "rolled_back": ("peer", "confirmed"),  # leader; a peer has lost rounds that it had confirmed
     "checkpoint": ("last", "position", "digest"),  # this node has made the checkpoint of round `last`
-    "checkpoint_delayed": ("error",),  # there is no room for one
+    "checkpoint_delayed": ("error",),  # there is no disk space for a checkpoint
     "compacted": ("last", "position"),  # it no longer keeps the rounds up to `last`
-    "installed": ("last", "position", "source"),  # it goes on from the checkpoint of another node
+    "installed": ("last", "position", "source"),  # it continues from the checkpoint of another node
     "level": ("level",),  # a leader proposed to raise the level of the log
     "no_quorum": ("waiting",),
-    "refused": ("port", "reason", "count"),  # input from outside that was turned away
+    "refused": ("port", "reason", "count"),  # connections or requests that were rejected
     "dropped": ("count", "last"),  # events of this node that are missing here: nobody read them, or the disk was full
     "thinned": ("count", "last"),  # a supervisor removed events of this node here, because its log had become too long
     "fault": ("fault", "detail"),
     "heal": ("fault",),
 }
 
-MAX_TURNS = 64  # a `grant` or `turn` event lists so many turns at most; `more` counts the rest
+MAX_TURNS = 64  # a `grant` or `turn` event lists at most this many turns; `more` counts the rest
 
 
 _encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False).encode
 
 
 def encode(*events: Mapping[str, Any]) -> bytes:
-    """A line for each event, newlines included."""
+    """Return one line for each event, including the newlines."""
     return "\n".join([*map(_encode, events), ""]).encode()
 
 
 def decode(line: bytes | str) -> Event | None:
-    """The event on a line, or None where the line is not one (somebody else's output, a torn line)."""
+    """Return the event on a line, or None if the line is something else, such as other output or a partly written line."""
     try:
         event = json.loads(line)
     except (ValueError, RecursionError):

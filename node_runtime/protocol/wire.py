@@ -1,4 +1,4 @@
-"""The parts of frames and rounds: names, columns of integers, and a reader that never runs past the end."""
+"""The building blocks of frames and rounds: names, columns of integers, and a reader that checks every length."""
 
 from __future__ import annotations
 
@@ -11,81 +11,97 @@ from typing import Any
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.messages import MAX_SESSION
 
-_LITTLE = sys.byteorder == "little"
-_NAME_FORMS = {length: f"x{length}s" for length in range(1, MAX_SESSION + 1)}
+_IS_LITTLE_ENDIAN = sys.byteorder == "little"
+# The `struct` format of a name, by its length: skip the length byte, then read the string.
+_NAME_FORMATS = {length: f"x{length}s" for length in range(1, MAX_SESSION + 1)}
 
 
 class Reader:
-    """Takes parts off a byte string, never past its end (rule 51). What is not there raises PeerProtocolError."""
+    """Reads the parts of a byte string in order. Reading past the end raises PeerProtocolError (invariant 51)."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
         self.at = 0
 
-    def take(self, form: struct.Struct) -> tuple[Any, ...]:
-        """The fields of a struct."""
-        if self.at + form.size > len(self._data):
-            raise PeerProtocolError("cut short")
-        values = form.unpack_from(self._data, self.at)
-        self.at += form.size
+    def take(self, layout: struct.Struct) -> tuple[Any, ...]:
+        """Read the fields of a struct."""
+        if self.at + layout.size > len(self._data):
+            raise PeerProtocolError("truncated data")
+        values = layout.unpack_from(self._data, self.at)
+        self.at += layout.size
         return values
 
     def chunk(self) -> bytes:
-        """Bytes behind their length."""
+        """Read a byte string that is preceded by its length in 4 bytes."""
         start = self.at + 4
         self.at = start + int.from_bytes(self._data[self.at : start], "little")
         if max(start, self.at) > len(self._data):
-            raise PeerProtocolError("cut short")
+            raise PeerProtocolError("truncated data")
         return self._data[start : self.at]
 
     def names(self, count: int, behind: str = "") -> list[tuple[Any, ...]]:
-        """So many names, as `name_bytes` wrote them, each with the fields `behind` it: a column of names, and one a field."""
-        data, at, step, lengths = self._data, self.at, 1 + struct.calcsize(f"<{behind}"), []
+        """Read `count` records: a name as `encode_name` writes it, followed by fields with the `struct` codes in `field_codes`.
+
+        Return columns: first the names, then one column for each field.
+        """
+        # A round may have thousands of sessions. So find the lengths first, and then unpack all records in a single call.
+        data = self._data
+        position = self.at
+        fixed_size = 1 + struct.calcsize(f"<{behind}")  # the length byte and the fields
+        lengths = []
         try:
             for _ in range(count):
-                lengths.append(length := data[at])
-                at += length + step
-            form = "<" + behind.join([*map(_NAME_FORMS.__getitem__, lengths), ""])
-            fields = struct.Struct(form).unpack_from(data, self.at)  # all in one call: a round may have thousands
+                length = data[position]
+                lengths.append(length)
+                position += length + fixed_size
+            name_formats = map(_NAME_FORMATS.__getitem__, lengths)
+            layout = "<" + behind.join([*name_formats, ""])  # the empty string adds the fields after the last name
+            values = struct.Struct(layout).unpack_from(data, self.at)
         except (LookupError, struct.error):
-            raise PeerProtocolError("a session name is cut short or out of bounds") from None
-        self.at, width = at, 1 + len(behind)
-        if not b"".join(fields[::width]).isascii():
+            raise PeerProtocolError("a session name is truncated or has an invalid length") from None
+        self.at = position
+
+        width = 1 + len(behind)
+        names = values[::width]
+        if not b"".join(names).isascii():
             raise PeerProtocolError("a session name is not ASCII")
-        return [tuple(map(bytes.decode, fields[::width])), *[fields[first::width] for first in range(1, width)]]
+        field_columns = [values[column::width] for column in range(1, width)]
+        return [tuple(map(bytes.decode, names)), *field_columns]
 
     def columns(self, typecodes: str, count: int) -> list[array[int]]:
-        """For each type so many integers, as `column_bytes` wrote them."""
+        """Read one column of `count` integers for each `array` type code, as `encode_columns` writes them."""
         columns = [array(typecode) for typecode in typecodes]
         for column in columns:
-            start, self.at = self.at, self.at + count * column.itemsize
+            start = self.at
+            self.at += count * column.itemsize
             if self.at > len(self._data):
-                raise PeerProtocolError("cut short")
+                raise PeerProtocolError("truncated data")
             column.frombytes(self._data[start : self.at])
-            if not _LITTLE:
+            if not _IS_LITTLE_ENDIAN:
                 column.byteswap()
         return columns
 
     def rest(self) -> bytes:
-        """All that is left."""
-        start, self.at = self.at, len(self._data)
+        """Read all remaining bytes."""
+        start = self.at
+        self.at = len(self._data)
         return self._data[start:]
 
     def end(self) -> None:
-        """Nothing is left."""
+        """Check that all bytes have been read."""
         if self.at != len(self._data):
-            raise PeerProtocolError("bytes are left over")
+            raise PeerProtocolError("unexpected bytes at the end")
 
 
 @lru_cache(maxsize=4096)
 def name_bytes(name: str) -> bytes:
-    """A session's name behind its length."""
+    """Encode a session's name, preceded by its length in one byte."""
     return bytes((len(name),)) + name.encode("ascii")
 
 
 def column_bytes(*columns: array[int]) -> bytes:
-    """Integers one behind the other, little-endian, column by column."""
-    if not _LITTLE:
+    """Encode columns of integers, one column after the other, in little-endian order."""
+    if not _IS_LITTLE_ENDIAN:
         columns = tuple([array(column.typecode, column) for column in columns])
         for column in columns:
             column.byteswap()

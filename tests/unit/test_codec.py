@@ -49,22 +49,22 @@ SESSIONS = st.text("abcXYZ019_.:-", min_size=1, max_size=8)
 TEXTS = st.text(st.characters(exclude_categories=["Cc", "Cs", "Zl", "Zp"]), max_size=20)
 # the first bytes of the digest of one frame of each kind
 FIXED = {
-    "VoteRequest": "b633f296",
-    "VoteReply": "0fbab883",
-    "Ballot": "7a0611be",
-    "Vote": "f891a666",
-    "Forward": "02c81ce5",
-    "Grant": "8ce61e12",
-    "Written": "b29833bb",
-    "TurnRefused": "7efa0b83",
-    "ReadRequest": "f434a393",
-    "ReadReply": "5dfdf872",
-    "Invite": "fb75b704",
-    "Joins": "71559038",
-    "TakeOver": "2a3f0cc3",
-    "Compacted": "dcc66a46",
-    "Fetch": "40402405",
-    "Piece": "d984b79e",
+    VoteRequest: "b633f296",
+    VoteReply: "0fbab883",
+    Ballot: "7a0611be",
+    Vote: "f891a666",
+    Forward: "02c81ce5",
+    Grant: "8ce61e12",
+    Written: "b29833bb",
+    TurnRefused: "7efa0b83",
+    ReadRequest: "f434a393",
+    ReadReply: "5dfdf872",
+    Invite: "fb75b704",
+    Joins: "71559038",
+    TakeOver: "2a3f0cc3",
+    Compacted: "dcc66a46",
+    Fetch: "40402405",
+    Piece: "d984b79e",
 }
 
 
@@ -213,7 +213,7 @@ def test_the_encoding_of_each_kind_is_fixed():
     block = render_block(1, native_body("c1", 5, "x"))
     round_ = round_codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [Message(5, 1, "c1", 1, block)])
     frames = {
-        type(message).__name__: codec.encode_frame(TAG, 1, message)
+        type(message): codec.encode_frame(TAG, 1, message)
         for message in (
             VoteRequest(1, 2, 3, True),
             VoteReply(1, 2, False, True),
