@@ -11,9 +11,9 @@ from typing import Any, Protocol
 
 from node_runtime.checkpoints.chores import Chores
 from node_runtime.checkpoints.job import Workplace
+from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import NO_QUORUM, explain_timeout
-from node_runtime.core.intake import Accepted, Answer, Refused
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import (
     FILE,

@@ -1,108 +1,131 @@
-"""When a node forgets old rounds, and how it goes on from another node's checkpoint (rules 93 to 96; docs/CHECKPOINTS.md).
+"""Log compaction: when a node deletes old rounds, and how it continues from another node's checkpoint (invariants 93 to 96).
 
-Only the decisions are made here. Making, sending and checking checkpoints is slow work on files, which the core orders as
-chores and `node_runtime.checkpoints` does between its steps.
+A checkpoint is Raft's snapshot (section 7 of the paper; docs/CHECKPOINTS.md). This module only makes the decisions. Writing,
+transferring and verifying checkpoints is slow file work, which `node_runtime.checkpoints` does in background tasks.
 """
 
 from __future__ import annotations
 
-from node_runtime.core import members
+from node_runtime.core import members, settlement
 from node_runtime.core.state import CoreState, FileState, Follower, Leader, Watermarks
 from node_runtime.core.steps import CatchUp, CheckCopy, Checkpointed, CopyChecked, Fetched, GoOn, Received
 from node_runtime.core.turns import same_round
 from node_runtime.protocol.messages import THE_ROUNDS, Compacted, Fetch, NodeId, Piece, Round
 
-LOOK_EVERY = 250_000  # ticks
-LOOK_EVERY_BYTES = 128 * 1024  # so rounds are still in memory when they are added to the next checkpoint
-AWAY_AFTER = 10  # election timeouts of silence, after which no rounds are kept for a member
+CHECK_INTERVAL = 250_000  # ticks
+CHECK_INTERVAL_BYTES = 128 * 1024  # often enough that rounds are still in memory when they are added to the next checkpoint
+AWAY_AFTER = 10  # election timeouts of silence after which the leader stops keeping old rounds for a member
 
 
 def look_after(core: CoreState) -> None:
-    """Let the chores go on, and forget the rounds up to the older of the two newest checkpoints if that is safe."""
-    plan, log = core.compaction, core.log
-    plan.due, plan.due_offset = core.now + LOOK_EVERY, log.last.end + LOOK_EVERY_BYTES
+    """Wake the background tasks, and delete the rounds up to the older of the two newest checkpoints if that is safe."""
+    state = core.compaction
+    log = core.log
+    state.due = core.now + CHECK_INTERVAL
+    state.due_offset = log.last.end + CHECK_INTERVAL_BYTES
     core.out.chores.append(GoOn())
-    checked = plan.checked
-    plan.checked = 0  # a check that cannot be used at once is repeated later
-    if not plan.is_wanted or not log.level:
+    checked = state.checked
+    state.checked = 0  # a check that cannot be used right away is repeated later
+    if not state.is_wanted or not log.level:
         return
-    if plan.next_base is None and len(plan.checkpoints) == 2 and plan.checkpoints[0].index > log.base.index:
-        plan.next_base = plan.checkpoints[0]  # it stays the aim: newer ones may come faster than the file is fsynced
-    base = plan.next_base
-    if base is not None and _is_in_copy(core, base) and not _is_needed(core, base):
-        if checked != base.index:
-            core.out.chores.append(CheckCopy(base.index))
-            return
-        log.base, plan.next_base = base, None
-        core.out.compact.append(base.index)
-        core.trace("compacted", last=base.index, position=base.end)
+
+    # The target stays fixed until it is reached, because new checkpoints may come faster than the file is fsynced.
+    if state.next_base is None and len(state.checkpoints) == 2:
+        older = state.checkpoints[0]
+        if older.index > log.base.index:
+            state.next_base = older
+    base = state.next_base
+    if base is None or not _is_safe_in_copy(core, base) or _is_needed_by_peer(core, base):
+        return
+    if checked != base.index:
+        core.out.chores.append(CheckCopy(base.index))
+        return
+    log.base = base
+    state.next_base = None
+    core.out.compact.append(base.index)
+    core.trace("compacted", last=base.index, position=base.end)
 
 
-def _is_in_copy(core: CoreState, base: Round) -> bool:
-    """Whether this node's copy of the file no longer depends on these rounds."""
-    return core.file.state is FileState.GOOD and min(core.upto.synced, core.upto.copied, core.upto.answered) >= base.index
-
-
-def _is_needed(core: CoreState, base: Round) -> bool:
-    """Whether a member that is catching up lacks some of these rounds, and the leader can still afford to keep them."""
-    if not isinstance(core.role, Leader) or core.log.last.end - base.end > core.compaction.spare_bytes:
+def _is_safe_in_copy(core: CoreState, base: Round) -> bool:
+    """Return True if the rounds up to `base` are fsynced in this node's copy of the file, and their clients are answered."""
+    if core.file.state is not FileState.GOOD:
         return False
-    lately = core.now - AWAY_AFTER * core.timing.election_max
-    return any(peer.match < base.index and peer.heard >= lately for peer in core.role.peers.values())
+    return min(core.upto.synced, core.upto.copied, core.upto.answered) >= base.index
+
+
+def _is_needed_by_peer(core: CoreState, base: Round) -> bool:
+    """Return True if a live member still lacks rounds up to `base`, and this leader can afford to keep them."""
+    if not isinstance(core.role, Leader):
+        return False
+    if core.log.last.end - base.end > core.compaction.spare_bytes:
+        return False
+    cutoff = core.now - AWAY_AFTER * core.timing.election_max
+    return any(peer.match < base.index and peer.heard >= cutoff for peer in core.role.peers.values())
 
 
 def on_go_on(core: CoreState, item: GoOn) -> None:
-    """The chores have let everything else go first."""
+    """Resume the background tasks, which have yielded to the other inputs."""
     core.out.chores.append(item)
 
 
 def on_checkpointed(core: CoreState, item: Checkpointed) -> None:
-    """There is a new checkpoint on the disk."""
+    """Record that a new checkpoint is on disk."""
     core.compaction.checkpoints = item.last_two
 
 
 def on_copy_checked(core: CoreState, item: CopyChecked) -> None:
-    """Let the rounds be deleted at the end of this step, now that their replacement has matched its hashes (rule 105)."""
+    """Allow the rounds to be deleted at the end of this step: their replacement has matched its hashes (invariant 105)."""
     core.compaction.checked = item.round
     core.compaction.due = core.now
 
 
 def on_compacted(core: CoreState, _: NodeId, notice: Compacted) -> None:
-    """The leader's log begins at a round: a node that does not have that one needs a checkpoint."""
-    if core.has_copy and _lacks(core, notice.round, notice.digest):
+    """Start fetching a checkpoint if this node lacks the round at which the leader's log now begins."""
+    if core.has_copy and _lacks_round(core, notice.round, notice.digest):
         core.out.chores.append(CatchUp(notice.round))
 
 
 def on_transfer(core: CoreState, sender: NodeId, message: Fetch | Piece) -> None:
-    """Pass a request or a reply on to the chores.
+    """Pass a request or a reply of a checkpoint transfer to the background tasks.
 
-    The sender's term has been adopted by now, so every leader that this node follows has the rounds of its checkpoint.
+    The sender's term has been adopted by now, so every leader that this node will follow has the rounds of that checkpoint.
     """
     if isinstance(message, Piece) and message.checkpoint != THE_ROUNDS and not isinstance(core.role, Leader):
-        core.upto.written = max(core.upto.written, message.checkpoint)  # so what is fetched is not taken for a stranger's
+        # Otherwise the fetched part of the file would be mistaken for the work of a foreign writer.
+        core.upto.written = max(core.upto.written, message.checkpoint)
     core.out.chores.append(Received(sender, message))
 
 
 def on_fetched(core: CoreState, item: Fetched) -> None:
-    """Replace log, sessions and members by a checkpoint, all at once; term and vote stay (rule 95).
+    """Replace the log, the sessions and the members with a fetched checkpoint. This is Raft's InstallSnapshot.
 
-    A log that has its round by now is kept: this node may have voted for what follows.
+    The term and the vote are kept. If the log has received the checkpoint's round in the meantime, nothing is replaced, because
+    this node may have voted for the rounds that follow it (invariant 95).
     """
-    base, log, out = item.checkpoint.round, core.log, core.out
-    if not isinstance(core.role, Follower) or not _lacks(core, base.index, base.digest):
+    base = item.checkpoint.round
+    if not isinstance(core.role, Follower) or not _lacks_round(core, base.index, base.digest):
         return
-    log.start_at(item.checkpoint, item.sessions, base)
-    for about_the_old_log in (out.rounds, out.copies, out.writes, out.compare):
-        about_the_old_log.clear()
+    core.log.start_at(item.checkpoint, item.sessions, base)
+
+    # Whatever this step has ordered so far refers to the old log.
+    out = core.out
+    out.rounds.clear()
+    out.copies.clear()
+    out.writes.clear()
+    out.compare.clear()
     out.install.append(base.index)
+
     written = max(core.upto.written, base.index)
     core.upto = Watermarks(persisted=base.index, written=written, copied=base.index, answered=base.index, synced=base.index)
-    core.file.state, core.file.due = FileState.UNCHECKED, core.now
-    core.compaction.checkpoints, core.compaction.next_base = (base,), None
-    core.intake.settle_all()
-    members.meet(core, log.members)
+    core.file.state = FileState.UNCHECKED
+    core.file.due = core.now
+    core.compaction.checkpoints = (base,)
+    core.compaction.next_base = None
+    settlement.settle_checkpoint(core.intake)
+    members.meet(core, core.log.members)
     core.trace("installed", last=base.index, position=base.end, source=item.source)
 
 
-def _lacks(core: CoreState, index: int, digest: bytes) -> bool:
+def _lacks_round(core: CoreState, index: int, digest: bytes) -> bool:
+    """Return True if this node's log does not contain a decided round, given by its index and digest."""
     return index > core.log.decided and same_round(core, index, digest) is None

@@ -1,8 +1,8 @@
-"""The core: `step(now, inputs) -> Output`, which depends on nothing but its state and its inputs.
+"""The entry point of the core: `Core.step(now, inputs) -> Output`.
 
-It imports no clock, no random source, no socket, no file and no log; the daemon and the simulator drive the same
-core. `election`, `replication`, `turns` and `intake` hold its parts; this module decides which part handles an input
-and what to do after a batch of inputs.
+The result depends only on the core's state and its inputs. It uses no clock, random source, socket, file or logger, so the
+daemon and the simulator can drive the same code. This module passes each input to its handler (see the tables at the end), and
+then does the work that is due at the end of a step.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from node_runtime.core.state import (
     Follower,
     Leader,
     Limits,
+    Progress,
     Question,
     Reads,
     Seat,
@@ -80,6 +81,7 @@ from node_runtime.protocol.messages import (
     Written,
 )
 
+# The limits of one `Forward` message.
 FORWARD_MESSAGES = 4096
 FORWARD_BYTES = 256 * 1024
 
@@ -87,7 +89,7 @@ _block_of = attrgetter("block")
 
 
 class Core:
-    """The protocol as run by one node. Feed it inputs with `step`, then carry out the output in order."""
+    """The consensus state machine of one node. Call `step` with the inputs, then carry out its output in order."""
 
     def __init__(
         self,
@@ -106,7 +108,11 @@ class Core:
         copied: int | None = None,
         queue_messages: int = 8192,
     ) -> None:
-        """`nodes` are the first members; `log` holds what the journal held; `draw(low, high)` draws an integer."""
+        """Start as a follower, from the term, vote and log that were read from disk.
+
+        `nodes` are the initial members. `random_int(low, high)` returns a random integer. For `synced` and `copied`, see
+        `Watermarks.at_start`.
+        """
         self.state = CoreState(
             me=me,
             first=tuple(sorted(nodes)),
@@ -124,81 +130,92 @@ class Core:
             upto=Watermarks.at_start(log, synced, copied),
             file=FileCare(now + timing.sync_every),
             intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout),
+            progress=Progress(started_at=now),
             reads=Reads(number=now),
             now=now,
         )
 
     def step(self, now: int, inputs: Iterable[Input]) -> Output:
-        """Process a batch of inputs at tick `now` and return everything that the driver has to do."""
+        """Process a batch of inputs at tick `now`, and return everything that the driver has to do."""
         core = self.state
         core.now = max(core.now, now)
         core.out = out = Output()
+
+        # Inputs come before timers, so that a node that was paused learns the current term before it acts (invariant 49).
         for item in inputs:
             _HANDLERS[type(item)](core, item)
+
+        # This runs for every step, so each condition is tested here instead of in the function that it guards.
         if core.election.standing is not None or core.writer.early_grant is not None:
-            _resume(core)
+            _run_deferred_work(core)
         if core.now >= core.role.deadline:
-            _time_out(core)
+            _on_deadline(core)
         if core.intake.count and core.now >= core.intake.due:
-            _tend(core)
+            _check_intake(core)
         if core.intake.outbox:
-            _forward(core)
+            _forward_messages(core)
+
         role = core.role
-        own = core.reads
-        is_asked = own.waiting or own.under_way or own.confirmed or (isinstance(role, Leader) and role.reads)
-        if is_asked:
+        has_own_reads = core.reads.waiting or core.reads.under_way or core.reads.confirmed
+        has_reads = has_own_reads or (isinstance(role, Leader) and role.reads)
+        if has_reads:
             reads.ask_leader(core)
         if isinstance(role, Leader):
-            _lead(core, role)
+            _run_leader(core, role)
         if core.has_copy:
             upkeep.follow(core)
         if core.upto.answered < core.upto.written:
             turns.settle(core)
-        if is_asked:
+        if has_reads:
             reads.answer(core)
-        if core.intake.answers or core.now >= core.intake.searches.due:
-            out.answers.extend(core.intake.take_answers(core.now))
-        if core.intake.searches.for_the_file:
-            out.chores.extend(core.intake.searches.hand_over())
+
+        answers = core.intake.answers
+        if answers.ready or core.now >= answers.searches.due:
+            out.answers.extend(answers.take(core.now))
+        if answers.searches.for_the_file:
+            out.chores.extend(answers.searches.hand_over())
         if core.now >= core.compaction.due or core.log.last.end >= core.compaction.due_offset:
             _run_periodic_checks(core)
         return out
 
     def deadline(self) -> int:
-        """The tick at which to call `step` next even if nothing arrives."""
+        """Return the tick at which `step` has to be called next, even if there is no input."""
         core = self.state
         role = core.role
         if core.intake.outbox and _can_forward(core):
             return core.now
+        search_at = core.intake.answers.searches.due
+
         if isinstance(role, Leader):
             if role.has_more:
                 return core.now
-            due = [role.heartbeat, role.deadline, core.intake.searches.due]
+            deadlines = [role.heartbeat, role.deadline, search_at]
             if role.opened is not None and replication.may_propose(core):
-                due.append(role.closes)
+                deadlines.append(role.closes)
             if role.chain is not None:
-                due.append(role.chain.progress + core.timing.turn_timeout)
+                deadlines.append(role.chain.progress + core.timing.turn_timeout)
             if core.file.state is FileState.UNCHECKED and core.leads:
-                due.append(core.file.due)
-            return min(due)
-        due_at = min(role.deadline + core.election.slack, core.intake.searches.due)
+                deadlines.append(core.file.due)
+            return min(deadlines)
+
+        earliest = min(role.deadline + core.election.slack, search_at)
         if core.has_copy and core.file.state is FileState.UNCHECKED:
-            due_at = min(due_at, core.file.due)
+            earliest = min(earliest, core.file.due)
         if core.intake.count or core.reads:
-            due_at = min(due_at, core.now + core.timing.retry)
-        return due_at
+            earliest = min(earliest, core.now + core.timing.retry)
+        return earliest
 
 
 def _run_periodic_checks(core: CoreState) -> None:
-    """Do what is due a few times a second."""
+    """Run the checks that are due a few times per second."""
     compaction.look_after(core)
     health.watch_progress(core)
     if core.damage and isinstance(core.role, Leader):
         damage.hand_over_if_blocked(core, core.role)
 
 
-def _lead(core: CoreState, role: Leader) -> None:
-    """What a leader does at the end of each step."""
+def _run_leader(core: CoreState, role: Leader) -> None:
+    """Do the leader's work at the end of a step: change members, propose rounds, grant turns and send ballots."""
     if role.is_pausing or core.now >= role.heartbeat or role.change is not None or role.successor is not None:
         replication.change_members(core, role)
     if core.now >= core.file.sync_at:
@@ -210,90 +227,104 @@ def _lead(core: CoreState, role: Leader) -> None:
     replication.send_ballots(core, role)
 
 
-def _received(core: CoreState, item: Received) -> None:
+def _on_received(core: CoreState, item: Received) -> None:
+    """Check the sender and the term of a peer's message, and pass it to its handler."""
     sender, message = item
     if isinstance(message, Invite):
+        # An invitation is how a node learns who the members are, so it is accepted from any node.
         members.on_invite(core, sender, message)
-    elif sender == core.me or sender not in core.links.seats or (core.seat.is_new and members.is_outside(core)):
         return
-    elif isinstance(message, VoteRequest):
+    if sender == core.me or sender not in core.links.seats:
+        return
+    if core.seat.is_new and members.is_outside(core):
+        return
+
+    # Election messages have their own rules for terms: a pre-vote, for example, never changes the term.
+    if isinstance(message, VoteRequest):
         election.on_request(core, sender, message)
     elif isinstance(message, VoteReply):
         election.on_reply(core, sender, message)
     elif message.term < core.term:
-        _stale(core, sender, message)
+        _on_stale_message(core, sender, message)
     else:
         if message.term > core.term:
             election.follow(core, message.term, None, f"node {sender} is in term {message.term}")
         _PEER_HANDLERS[type(message)](core, sender, message)
 
 
-def _stale(core: CoreState, sender: NodeId, message: PeerMessage) -> None:
-    """Rule 6: ignore messages of older terms, but answer a stale leader so that it steps down (rule 31)."""
+def _on_stale_message(core: CoreState, sender: NodeId, message: PeerMessage) -> None:
+    """Ignore a message of an older term, but reject a stale leader's ballot so that it steps down (invariants 6 and 31)."""
     if isinstance(message, Ballot):
         core.out.replies.append((sender, Vote(core.term, message.request, 0, No.STALE_TERM, core.seat.journal)))
 
 
-def _ballot(core: CoreState, sender: NodeId, ballot: Ballot) -> None:
+def _on_ballot(core: CoreState, sender: NodeId, ballot: Ballot) -> None:
+    """Accept the sender as the leader of this term, and vote on its ballot."""
     assert not isinstance(core.role, Leader), f"node {sender} leads term {core.term} too"
     election.follow(core, ballot.term, sender, "")
     core.out.replies.append((sender, replication.on_ballot(core, ballot)))
 
 
-def _offer(core: CoreState, _: NodeId, forward: Forward) -> None:
-    role, messages = core.role, forward.messages
+def _on_forward(core: CoreState, _: NodeId, forward: Forward) -> None:
+    """Add forwarded messages to those that wait for the next round. A node that is not the leader drops them."""
+    role = core.role
     if isinstance(role, Leader):
-        role.gathering.offer(messages, core.log.sessions)
+        role.gathering.offer(forward.messages, core.log.sessions)
         if role.opened is None and role.gathering.count:
             role.opened = core.now
 
 
-def _submitted(core: CoreState, item: Submitted) -> None:
-    """Queue or answer messages. A gap may only seem to be one here, so the leader is asked before it is refused (rule 57)."""
+def _on_submitted(core: CoreState, item: Submitted) -> None:
+    """Queue a client's messages, or answer them if they are in the file already."""
     core.counters["messages"] += len(item.messages)
-    ahead = core.intake.submit(item.messages, item.client, min(core.upto.answered, core.log.decided), core.now)
-    if ahead:
-        core.intake.hold(ahead)
-        core.reads.waiting.append(Question(item.client, "", ahead, core.now))
+    written = min(core.upto.answered, core.log.decided)
+    after_gap = core.intake.submit(item.messages, item.client, written, core.now)
+    if after_gap:
+        # This node may just be behind, so it checks with the leader before it reports a gap (invariant 57).
+        core.intake.hold(after_gap)
+        core.reads.waiting.append(Question(item.client, "", after_gap, core.now))
 
 
-def _asked(core: CoreState, item: Asked) -> None:
+def _on_read_requested(core: CoreState, item: Asked) -> None:
     core.reads.waiting.append(Question(item.client, item.session, [], core.now))
 
 
-def _looked_up(core: CoreState, item: LookedUp) -> None:
-    core.intake.searches.end(item.search, item.conflicts, is_unreadable=item.is_unreadable)
+def _on_looked_up(core: CoreState, item: LookedUp) -> None:
+    core.intake.answers.searches.end(item.search, item.conflicts, is_unreadable=item.is_unreadable)
 
 
-def _file_failed(core: CoreState, item: FileFailed) -> None:
+def _on_file_failed(core: CoreState, item: FileFailed) -> None:
     upkeep.on_failed(core, item.error)
 
 
-def _file_short(core: CoreState, item: FileShort) -> None:
+def _on_file_short(core: CoreState, item: FileShort) -> None:
     if core.keeps_file:
         upkeep.check(core)
 
 
-def _take_over(core: CoreState, sender: NodeId, _: TakeOver) -> None:
-    """The leader has handed over: stand without asking first, for everybody still hears that leader (rule 83)."""
+def _on_timeout_now(core: CoreState, sender: NodeId, _: TakeOver) -> None:
+    """Start an election at the leader's request. Skip the pre-vote, which would fail while that leader is heard."""
     if core.role.leader == sender and members.may_stand(core) and not core.recovering:
         core.election.standing = True
 
 
-def _link_busy(core: CoreState, item: LinkBusy) -> None:
-    (core.links.busy.add if item.busy else core.links.busy.discard)(item.peer)
+def _on_link_busy(core: CoreState, item: LinkBusy) -> None:
+    if item.busy:
+        core.links.busy.add(item.peer)
+    else:
+        core.links.busy.discard(item.peer)
 
 
-def _resume(core: CoreState) -> None:
-    """Do what had to wait until everything that has arrived is known."""
+def _run_deferred_work(core: CoreState) -> None:
+    """Do what had to wait until all inputs of this step were processed."""
     if core.election.standing is not None:
         election.stand(core, pre=False, handover=core.election.standing)
     if core.writer.early_grant is not None:
         turns.unpark(core)
 
 
-def _time_out(core: CoreState) -> None:
-    """The deadline of the role has passed. Inputs come first, so a late timer sees the newest term (rule 49)."""
+def _on_deadline(core: CoreState) -> None:
+    """Handle the deadline of the current role: a leader checks its quorum, and any other node starts an election."""
     role = core.role
     if isinstance(role, Leader):
         if not replication.check_quorum(core, role):
@@ -302,60 +333,64 @@ def _time_out(core: CoreState) -> None:
         election.on_timeout(core)
 
 
-def _tend(core: CoreState) -> None:
+def _check_intake(core: CoreState) -> None:
+    """Adjust the intake's capacity to the number of members, and retry or give up its messages."""
     core.intake.most_bytes = share(len(core.peers) + 1)
-    gone = core.intake.tend(core.now)
-    if gone:
-        core.trace("no_quorum", waiting=gone)
+    given_up = core.intake.tend(core.now)
+    if given_up:
+        core.trace("no_quorum", waiting=given_up)
 
 
-def _forward(core: CoreState) -> None:
-    """Hand queued messages to the leader: to this node itself, or as many as a frame takes while the link is not busy."""
-    outbox, leader = core.intake.outbox, core.role.leader
+def _forward_messages(core: CoreState) -> None:
+    """Pass the outbox to the leader: all of it if that is this node, or else as much as fits into one `Forward`."""
     if not _can_forward(core):
         return
+    outbox = core.intake.outbox
+    leader = core.role.leader
     if leader == core.me:
         core.intake.outbox = []
-        _offer(core, core.me, Forward(core.term, tuple(outbox)))
+        _on_forward(core, core.me, Forward(core.term, tuple(outbox)))
         return
     assert leader is not None
-    ends = accumulate(map(len, map(_block_of, islice(outbox, FORWARD_MESSAGES))))
-    count = max(1, bisect_right(list(ends), FORWARD_BYTES))
+    sizes = map(len, map(_block_of, islice(outbox, FORWARD_MESSAGES)))
+    fitting = bisect_right(list(accumulate(sizes)), FORWARD_BYTES)
+    count = max(1, fitting)
     core.out.bulk.append((leader, Forward(core.term, tuple(outbox[:count]))))
     core.intake.outbox = outbox[count:]
 
 
 def _can_forward(core: CoreState) -> bool:
+    """Return True if a leader is known and the connection to it takes more data."""
     return core.role.leader is not None and core.role.leader not in core.links.busy
 
 
 _PEER_HANDLERS: dict[type, Callable[[CoreState, NodeId, Any], None]] = {
-    Ballot: _ballot,
+    Ballot: _on_ballot,
     Vote: replication.on_vote,
-    Forward: _offer,
+    Forward: _on_forward,
     Grant: turns.on_grant,
     Written: turns.on_written,
     TurnRefused: turns.on_refused,
     ReadRequest: reads.on_request,
     ReadReply: reads.on_reply,
     Joins: members.on_joins,
-    TakeOver: _take_over,
+    TakeOver: _on_timeout_now,
     Compacted: compaction.on_compacted,
     Fetch: compaction.on_transfer,
     Piece: compaction.on_transfer,
 }
 _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
-    Received: _received,
-    Submitted: _submitted,
-    Asked: _asked,
+    Received: _on_received,
+    Submitted: _on_submitted,
+    Asked: _on_read_requested,
     Persisted: replication.on_persisted,
     TurnDone: turns.on_turn_done,
     Copied: upkeep.on_copied,
     Compared: upkeep.on_compared,
     FileSynced: upkeep.on_synced,
-    FileFailed: _file_failed,
-    FileShort: _file_short,
-    LinkBusy: _link_busy,
+    FileFailed: _on_file_failed,
+    FileShort: _on_file_short,
+    LinkBusy: _on_link_busy,
     LinkChanged: replication.on_link,
     AddMember: members.on_add,
     RemoveMember: members.on_remove,
@@ -363,7 +398,7 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     GoOn: compaction.on_go_on,
     Checkpointed: compaction.on_checkpointed,
     Fetched: compaction.on_fetched,
-    LookedUp: _looked_up,
+    LookedUp: _on_looked_up,
     CopyChecked: compaction.on_copy_checked,
     DamageFound: damage.on_found,
     DamageRepaired: damage.on_repaired,

@@ -1,4 +1,4 @@
-"""Keeps the list of damage on this node's disk, and logs and counts each damage and each repair (rule 104).
+"""Tracks the damage on this node's disk, and logs and counts each damage and each repair (invariant 104).
 
 The background tasks in `node_runtime.checkpoints` find and repair it. Damage to decided data never stops a node from voting:
 it still knows the end of its log, which is all that an election compares.
@@ -10,7 +10,7 @@ from node_runtime.core import members
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import FILE, JOURNAL, Damage, DamageFound, DamageRepaired, HandOver
 
-HAND_OVER_AFTER = 10  # election timeouts, in which a leader could not read the rounds that a member needs
+HAND_OVER_AFTER = 10  # election timeouts for which a member may wait for rounds that the leader cannot read
 
 
 def on_found(core: CoreState, item: DamageFound) -> None:
@@ -47,14 +47,16 @@ def on_journal_restored(core: CoreState) -> None:
 
 
 def hand_over_if_blocked(core: CoreState, leader: Leader) -> None:
-    """Let another voter lead if a member needs rounds that this leader can neither read nor fetch (rule 103).
+    """Transfer leadership if a member needs rounds that this leader can neither read nor fetch (invariant 103).
 
-    Nodes of older versions serve no rounds, but can send them as leaders. This is tried once for each damaged round, because
-    all journals may have the same damage.
+    Nodes of older versions do not answer requests for rounds, but they do send them once they lead. This is tried only once for
+    each damaged round, because all journals may have the same damage.
     """
-    too_long = core.now - HAND_OVER_AFTER * core.timing.election_max
+    cutoff = core.now - HAND_OVER_AFTER * core.timing.election_max
     for blocked in leader.peers.values():
-        if blocked.blocked_since is None or blocked.blocked_since > too_long or blocked.next in core.handed_over_for:
+        if blocked.blocked_since is None or blocked.blocked_since > cutoff:
+            continue
+        if blocked.next in core.handed_over_for:
             continue
         for node, progress in leader.peers.items():
             if progress.match >= blocked.next and not members.objection(core, HandOver(node)):

@@ -1,7 +1,11 @@
-"""Elections: terms, PreVote, votes, stickiness, and what a node does when it loses or wins (rules 1 to 7, 29 to 31).
+"""Leader election: terms, votes and changes of role (invariants 1 to 7 and 29 to 31).
 
-Raft as in Ongaro's thesis, sections 3.4, 3.6 and 9.6. A node whose journal was damaged (`recovering`) gives no
-vote and stands for no election until a leader has filled its log again (rule 21).
+This follows sections 5.2 and 5.4.1 of the Raft paper, with two additions from the thesis. A node first asks for pre-votes, and
+increments its term only if it could win (section 9.6). And a node that still hears its leader refuses to vote (section 4.2.3).
+Both keep a node that was partitioned from deposing a working leader.
+
+A node whose journal was damaged (`recovering`) may have lost rounds that it had confirmed. It neither votes nor campaigns until
+a leader has refilled its log (invariant 21).
 """
 
 from __future__ import annotations
@@ -14,42 +18,47 @@ from node_runtime.protocol.messages import NodeId, VoteReply, VoteRequest
 
 
 def follow(core: CoreState, term: int, leader: NodeId | None, reason: str) -> None:
-    """Become (or stay) a follower in `term`; a higher term is saved with no vote given in it."""
-    assert term >= core.term, "terms never fall (rule 5)"
-    old = core.role
-    if isinstance(old, Leader):
+    """Become or remain a follower in `term`. If `leader` is given, it has just been heard: reset the election timer.
+
+    A higher term is saved with no vote; within a term the vote is kept (invariant 2). A leader logs `reason` as it steps down.
+    """
+    assert term >= core.term, "terms never decrease (invariant 5)"
+    role = core.role
+    if isinstance(role, Leader):
         core.trace("step_down", reason=reason)
-        if core.out.compare and core.file.state is FileState.COMPARING:  # what was to be written in this very step (rule 71)
+        if core.out.compare and core.file.state is FileState.COMPARING:
+            # Cancel a repair that was ordered in this step: only a leader may write rounds without a turn (invariant 71).
             core.out.compare.clear()
             core.file.state = FileState.UNCHECKED
-    moved = term > core.term
-    if moved:
-        core.term, core.voted_for = term, None
+    is_new_term = term > core.term
+    if is_new_term:
+        core.term = term
+        core.voted_for = None
         core.save()
-    if not isinstance(old, Follower):
-        core.role = old = Follower(core.election_deadline())
+    if not isinstance(role, Follower):
+        core.role = role = Follower(core.election_deadline())
     if leader is None:
-        old.leader = None
+        role.leader = None
         return
-    if moved or old.leader != leader:
+    if is_new_term or role.leader != leader:
         core.trace("follow", leader=leader)
         core.intake.forward_again(core.now)
         core.election.patience = core.draw(core.timing.election_min, core.timing.election_max)
     core.election.standing = None
-    old.leader = leader
-    old.heard = core.now
-    old.deadline = core.now + core.election.patience
+    role.leader = leader
+    role.heard = core.now
+    role.deadline = core.now + core.election.patience
 
 
 def stand_aside(core: CoreState, reason: str) -> None:
-    """Give up leadership and let any other node become a candidate first."""
+    """Step down, and delay this node's election timer so that another node campaigns first."""
     follow(core, core.term, None, reason)
     assert isinstance(core.role, Follower)
     core.role.deadline += core.timing.election_max
 
 
 def on_timeout(core: CoreState) -> None:
-    """The election timeout expired: first ask whether an election could be won (PreVote, rule 29)."""
+    """Handle an election timeout: ask for pre-votes, if this node is eligible (invariant 29)."""
     role = core.role
     assert not isinstance(role, Leader)
     role.deadline = core.election_deadline()
@@ -63,19 +72,23 @@ def on_timeout(core: CoreState) -> None:
 
 
 def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
-    """A candidate asks for a vote. While a leader is heard, neither grant it nor adopt the term (rule 31)."""
+    """Answer a request for a vote or a pre-vote. This is the receiver of Raft's RequestVote."""
     if request.term > core.term and _leader_is_heard(core) and not request.handover:
-        _answer(core, sender, request, granted=False)
+        # The leader is alive, so neither grant the vote nor adopt the term (invariant 31).
+        _send_reply(core, sender, request, granted=False)
         return
+
     if request.pre:
+        # A pre-vote changes no term, vote or timer (invariant 29).
         granted = (
             request.term > core.term
-            and not _is_recent(core, core.election.voted_at)  # whoever has that vote may still win
+            and not _is_recent(core, core.election.voted_at)  # the candidate that has this node's vote may still win
             and _is_up_to_date(core, request)
             and not core.recovering
         )
-        _answer(core, sender, request, granted=granted)
+        _send_reply(core, sender, request, granted=granted)
         return
+
     if request.term > core.term:
         follow(core, request.term, None, f"node {sender} asks for votes of term {request.term}")
     granted = (
@@ -94,64 +107,82 @@ def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
             core.trace("voted", candidate=sender)
         assert isinstance(core.role, Follower)
         core.role.deadline = core.election_deadline()
-    _answer(core, sender, request, granted=granted)
+    _send_reply(core, sender, request, granted=granted)
 
 
 def on_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
-    """Count a vote if it is for the term that was asked for (rules 4 and 6)."""
+    """Count a granted vote or pre-vote, unless it belongs to an earlier election (invariant 4). Adopt a higher term."""
     if reply.term > core.term:
         follow(core, reply.term, None, f"node {sender} is in term {reply.term}")
         return
     role = core.role
     if not isinstance(role, Candidate) or not reply.granted:
         return
-    tally, term = (role.answers, core.term + 1) if reply.pre else (role.votes, core.term)
+    if reply.pre:
+        tally = role.answers
+        term = core.term + 1
+    else:
+        tally = role.votes
+        term = core.term
     if tally is not None and reply.asked == term and members.is_journal(core, sender, reply.journal):
         tally.add(sender)
-        _count(core, role, tally)
+        _check_tally(core, role, tally)
 
 
 def stand(core: CoreState, *, pre: bool, handover: bool = False) -> None:
-    """Ask for votes of the next term, or whether they would be given (`pre`)."""
+    """Become a candidate, and ask all peers for their vote in the next term.
+
+    With `pre`, only ask whether they would vote, and leave the term unchanged. `handover` means that the leader has asked this
+    node to take over.
+    """
     term = core.term + 1
     core.election.standing = None
     if not pre:
-        core.term, core.voted_for = term, core.me
+        core.term = term
+        core.voted_for = core.me
         core.save()
         core.election.voted_at = core.now
         core.counters["elections"] += 1
     core.trace("election", pre=pre)
+
     tally = VoteCount(core.nodes)
     tally.add(core.me)
     role = Candidate(core.election_deadline(), core.now)
-    if not pre:
-        role.votes = tally
-    else:
+    if pre:
         role.answers = tally
-        if isinstance(core.role, Candidate):  # it has not given up its term yet
-            role.votes, role.since = core.role.votes, core.role.since
+        if isinstance(core.role, Candidate):
+            # The election of the current term has timed out, but late votes may still win it (invariant 66).
+            role.votes = core.role.votes
+            role.since = core.role.since
+    else:
+        role.votes = tally
     core.role = role
-    if pre and tally.won:  # nobody else votes
+    if pre and tally.won:
+        # This node is the only voter.
         stand(core, pre=False)
         return
+
     last = core.log.last
     members.introduce(core)
     for peer in core.peers:
         core.out.early.append((peer, VoteRequest(term, last.term, last.index, pre, handover)))
-    _count(core, role, tally)
+    _check_tally(core, role, tally)
 
 
-def _count(core: CoreState, role: Candidate, tally: VoteCount) -> None:
+def _check_tally(core: CoreState, role: Candidate, tally: VoteCount) -> None:
+    """With a majority of votes, become the leader. With a majority of pre-votes, schedule the real election."""
     if not tally.won:
         return
     if tally is role.answers:
-        core.election.standing = False  # news of a leader may be waiting behind the answers (rule 49)
+        # Wait for the end of the step: a leader's ballot may be among the remaining inputs (invariant 49).
+        core.election.standing = False
         return
     core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.since)
     start_leading(core)
 
 
 def _leader_is_heard(core: CoreState) -> bool:
+    """Return True if this node is the leader, or has heard from the leader within the minimum election timeout."""
     role = core.role
     if isinstance(role, Leader):
         return True
@@ -159,12 +190,15 @@ def _leader_is_heard(core: CoreState) -> bool:
 
 
 def _is_recent(core: CoreState, tick: int) -> bool:
-    """Whether nobody's election deadline can have passed since."""
+    """Return True if less than the minimum election timeout has passed since `tick`."""
     return core.now - tick < core.timing.election_min + core.election.slack
 
 
 def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
-    """Rule 3: the candidate's log is at least as up to date as this one; the last term is compared first."""
+    """Return True if the candidate's log is at least as up to date as this node's (invariant 3; Raft paper, section 5.4.1).
+
+    The log with the later last term is more up to date. If those terms are equal, the longer log is.
+    """
     last = core.log.last
     if not members.may_vote(core):
         return False
@@ -174,12 +208,13 @@ def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
 
 
 def _lacks_decided(core: CoreState, last: int) -> bool:
-    """Whether a log that ends at round `last` lacks rounds that a leader has announced as decided (rule 101).
+    """Return True if a log that ends at round `last` lacks rounds that a leader has announced as decided.
 
-    Such a log cannot win an election, unless a voter has lost rounds that it had confirmed, and this node may be that voter.
+    Such a log can only win an election if a voter has lost rounds that it had confirmed. This node may be that voter, so it
+    does not support such a log (invariant 101).
     """
     return last < core.progress.leader_decided
 
 
-def _answer(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:
+def _send_reply(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:
     core.out.early.append((sender, VoteReply(core.term, request.term, request.pre, granted, core.seat.journal)))

@@ -1,7 +1,7 @@
-"""Decides whether a message sent to this node would be written, and names the reason if not (rules 55 and 99).
+"""Decides whether a message sent to this node would be written, and gives the reason if not (invariants 55 and 99).
 
-`status`, `/health`, the metrics and the errors of clients all use `diagnose`, so they cannot disagree. A follower cannot see
-the leader's disk or links. It judges by their effect: rounds that it knows of must reach its file in time.
+`status`, `/health`, the metrics and the errors sent to clients all use `diagnose`, so they cannot disagree. A follower cannot
+see the leader's disk or connections, so it goes by their effect: the rounds that it knows of must reach its file in time.
 """
 
 from __future__ import annotations
@@ -12,8 +12,15 @@ from node_runtime.core.members import is_outside
 from node_runtime.core.quorum import majority
 from node_runtime.core.state import CoreState, FileState, Leader
 
-NO_QUORUM, UNAVAILABLE = "no_quorum", "unavailable"  # error codes for clients
-MIN_STALL = 2_000_000  # ticks
+# Error codes for clients.
+NO_QUORUM = "no_quorum"
+UNAVAILABLE = "unavailable"
+
+MIN_STALL = 2_000_000  # ticks without progress before a node counts as stalled
+HINT_AFTER = (
+    10  # election timeouts without a leader before the status suggests what to do; an ordinary election takes one or two
+)
+QUORUM_HINT = "start or reconnect the other nodes; if a majority is lost for good, see `votesync recover`"
 
 
 class Problem(NamedTuple):
@@ -24,7 +31,7 @@ class Problem(NamedTuple):
 
 
 def watch_progress(core: CoreState) -> None:
-    """Set the next round that has to reach the file in time, once the previous one has."""
+    """Record whether a leader is known. Once the awaited round is in the file, start waiting for the newest known one."""
     progress = core.progress
     if core.role.leader is not None:
         progress.led_at = core.now
@@ -52,82 +59,90 @@ def explain_timeout(core: CoreState) -> Problem:
     """Return what to tell a client whose request has run out of time."""
     problem = diagnose(core)
     if problem is None or problem.code == NO_QUORUM:
-        return Problem(NO_QUORUM, "no majority decided this message in time")
+        return Problem(NO_QUORUM, f"timed out waiting for a majority of the nodes ({QUORUM_HINT})")
     return problem
 
 
 def _is_changing_leaders(core: CoreState) -> bool:
-    """Whether a leader was lost only just now, after a round had stalled under it.
+    """Return True if the leader was lost a moment ago, after a round had already stalled under it.
 
-    Leaders that cannot write the file resign, which is no lack of a majority. But a round that stalled only when the leader
-    fell silent says nothing about the file: the report that it was written may have been lost with the leader.
+    A leader that cannot write the file resigns, which should not be reported as a missing majority. But a round that stalled
+    only when the leader went silent says nothing about the file: the report that it was written may have been lost.
     """
     progress = core.progress
     if core.role.leader is not None or core.now - progress.led_at >= 4 * core.timing.election_max:
         return False
-    has_stalled_under_leader = progress.led_at - progress.awaited_since > core.timing.election_max + core.election.slack
-    return has_stalled_under_leader or bool(core.file_error)
+    stalled_under_leader = progress.led_at - progress.awaited_since
+    return stalled_under_leader > core.timing.election_max + core.election.slack or bool(core.file_error)
 
 
 def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
-    limit = core.now - core.timing.election_max - core.election.slack
-    heard = 1 + sum(progress.counts and progress.heard >= limit for progress in leader.peers.values())
+    cutoff = core.now - core.timing.election_max - core.election.slack
+    heard_peers = [peer for peer in leader.peers.values() if peer.counts and peer.heard >= cutoff]
+    heard = len(heard_peers) + 1  # including this node
     if heard < majority(len(core.nodes)):
         return Problem(NO_QUORUM, f"leader without a majority: in contact with {heard} of {len(core.nodes)} nodes")
     if core.file_error and core.file.state is not FileState.GOOD:
         return _file_problem(core)
     if not core.leads:
-        return Problem(NO_QUORUM, "new leader, nothing decided in its term yet")
+        return Problem(NO_QUORUM, "newly elected leader, waiting for its first round to be decided")
     return None
 
 
 def _check_membership(core: CoreState) -> Problem | None:
     if core.seat.is_new and is_outside(core):
-        unlisted = "" if core.me in core.first else f", because PEERS does not list node {core.me}"
-        return Problem(NO_QUORUM, f"not a member: waiting to be added to the cluster{unlisted}")
+        why = "not a member: waiting to be added to the cluster"
+        if core.me not in core.first:
+            why += f", because PEERS does not list node {core.me}"
+        return Problem(NO_QUORUM, why)
     if core.seat.is_stranger:
         hint = f"run `votesync replace {core.me}` if its disk was lost"
-        return Problem(NO_QUORUM, f"the members know another journal of node {core.me}: {hint}")
+        return Problem(NO_QUORUM, f"node {core.me} has a different journal than the cluster expects: {hint}")
     if core.me not in [member.seat for member in core.members]:
-        return Problem(NO_QUORUM, "not a member any more")
+        return Problem(NO_QUORUM, "removed from the cluster")
     return None
 
 
 def _check_follower(core: CoreState) -> Problem | None:
     if core.has_copy and core.file_error and core.file.state is not FileState.GOOD:
         return _file_problem(core)
-    if core.role.leader is None:
-        return Problem(NO_QUORUM, "no leader known")
     progress = core.progress
+    if core.role.leader is None:
+        leaderless_for = core.now - max(progress.led_at, progress.started_at)
+        if leaderless_for > HINT_AFTER * core.timing.election_max:
+            return Problem(NO_QUORUM, f"no leader known ({QUORUM_HINT})")
+        return Problem(NO_QUORUM, "no leader known")
     is_unheard = core.now - progress.unheard_at <= core.timing.election_min
-    if is_unheard and progress.unheard_at - progress.unheard_since > core.timing.election_max + core.election.slack:
+    unheard_for = progress.unheard_at - progress.unheard_since
+    if is_unheard and unheard_for > core.timing.election_max + core.election.slack:
         return Problem(NO_QUORUM, f"the leader, node {core.role.leader}, receives nothing from this node")
     return None
 
 
 def _check_progress(core: CoreState) -> Problem | None:
+    """Return a problem if the awaited round, or the messages of this node's clients, have made no progress for too long."""
     progress = core.progress
-    in_time = core.now - max(MIN_STALL, 2 * core.timing.election_max) - core.election.slack
-    if core.upto.answered < progress.awaited and progress.awaited_since < in_time:
+    cutoff = core.now - max(MIN_STALL, 2 * core.timing.election_max) - core.election.slack
+    if core.upto.answered < progress.awaited and progress.awaited_since < cutoff:
         return _explain_stall(core)
-    if core.intake.count and core.intake.stalled_since < in_time:
-        return Problem(NO_QUORUM, "the messages of its clients are not being decided")
+    if core.intake.count and core.intake.stalled_since < cutoff:
+        return Problem(NO_QUORUM, "its clients' messages are not being decided")
     return None
 
 
 def _explain_stall(core: CoreState) -> Problem:
-    """Name the first stage at which the awaited round is stuck."""
+    """Return the first stage at which the awaited round is stuck."""
     decided = core.log.decided
-    wanted = core.upto.answered + 1
+    next_round = core.upto.answered + 1
     if decided < min(core.progress.awaited, core.progress.leader_decided):
         return Problem(UNAVAILABLE, f"behind the cluster: has round {decided} of {core.progress.leader_decided}")
-    if wanted > decided:
-        return Problem(NO_QUORUM, f"no majority has voted for round {wanted}")
+    if next_round > decided:
+        return Problem(NO_QUORUM, f"no majority has voted for round {next_round}")
     if core.file_error:
         return _file_problem(core)
-    if core.has_copy and core.upto.written >= wanted:
-        return Problem(UNAVAILABLE, f"its copy of the file is behind: has round {wanted - 1} of {decided}")
-    return Problem(UNAVAILABLE, f"round {wanted} is decided, but the leader has not written it to the file")
+    if core.has_copy and core.upto.written >= next_round:
+        return Problem(UNAVAILABLE, f"its copy of the file is behind: has round {next_round - 1} of {decided}")
+    return Problem(UNAVAILABLE, f"round {next_round} is decided, but the leader has not written it to the file")
 
 
 def _file_problem(core: CoreState) -> Problem:

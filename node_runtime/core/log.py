@@ -1,6 +1,6 @@
-"""The replicated log in memory: its newest rounds, how far it is decided, and the sessions up to its end.
+"""The replicated log: its newest rounds, its commit index, and the sessions and members that follow from it.
 
-Older rounds are read back through `read`, which the driver backs with the journal and the simulator with its own.
+Only recent rounds are kept in memory. Older ones are read back from the journal, through a function that the driver provides.
 """
 
 from __future__ import annotations
@@ -13,22 +13,22 @@ from node_runtime.protocol.budget import KEPT
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, SessionSpans
 
-Read = Callable[[int, int], Sequence[Round]]
+Read = Callable[[int, int], Sequence[Round]]  # (first round, max_bytes) -> rounds from the journal
 
 KEPT_BYTES = KEPT
-BYTES_A_SESSION = 256  # about what a session takes in memory while it is active
+BYTES_A_SESSION = 256  # the approximate memory use of an active session
 
 
-_NONE = array("I")
-ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, SessionSpans(), _NONE, _NONE, _NONE, _NONE, 0, b"")
-"""What stands before the first round of every log."""
+_EMPTY = array("I")
+ORIGIN = Round(0, 0, GENESIS, Policy.TURNS, 0, 0, 0, 0, SessionSpans(), _EMPTY, _EMPTY, _EMPTY, _EMPTY, 0, b"")
+"""Round 0: the placeholder that precedes the first round of every log."""
 
 
 class Log:
-    """The rounds from `base` to `last`; the newest `kept_bytes` are in memory, the rest behind `read(first, max_bytes)`.
+    """The rounds from `base` to `last`. About the newest `kept_bytes` of them are in memory.
 
-    `read` ends the process at damage. `read_if_sound` returns nothing there and has the damage repaired, so it is used wherever
-    the caller can wait or give up.
+    Older rounds come from one of two functions. `read` ends the process if the journal is damaged. `read_if_intact` returns
+    nothing in that case and starts a repair, so it is used wherever the caller can wait or give up.
     """
 
     def __init__(self, read: Read, kept_bytes: int = KEPT_BYTES, read_if_sound: Read | None = None) -> None:
@@ -38,16 +38,16 @@ class Log:
         self._rounds: list[Round] = []
         self._bytes = 0
         self._first = 1  # the oldest round in memory
-        self.base = ORIGIN  # older rounds are gone: the journal was compacted
+        self.base = ORIGIN  # the rounds before it have been deleted by compaction
         self.last = ORIGIN
-        self.decided = 0
+        self.decided = 0  # Raft's commitIndex
         self.sessions = SessionTable(active=max(1, kept_bytes // BYTES_A_SESSION))
-        self.lists: list[tuple[int, tuple[Member, ...]]] = []  # of members, each with its round; the last one counts
-        self.expelled: list[tuple[int, bytes]] = []  # keys of former members, each with its round
-        self.raised = 0  # the round that raises the level, if there is one
+        self.lists: list[tuple[int, tuple[Member, ...]]] = []  # (round, members); the last one is in effect
+        self.expelled: list[tuple[int, bytes]] = []  # (round, key of a former member)
+        self.raised = 0  # the round that raises the level of the log format, or 0
 
     def append(self, round_: Round) -> None:
-        """Put one checked round at the end."""
+        """Append a round that has already been checked."""
         assert round_.index == self.last.index + 1, (round_.index, self.last)
         assert round_.parent == self.last.digest
         self._rounds.append(round_)
@@ -55,19 +55,25 @@ class Log:
         self.sessions.apply(round_)
         self.last = round_
         if round_.members:
-            self._note_change(round_)
+            self._apply_member_round(round_)
 
     def start_at(self, checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round) -> None:
-        """Replace everything by a checkpoint. The journal can read back what follows `base`."""
+        """Replace the whole log with a checkpoint. The rounds after `base` can still be read from the journal."""
         last = checkpoint.round
-        self.base, self.last, self.decided = base, last, last.index
-        self._rounds, self._first, self._bytes = [last], last.index, len(last.encoded)
+        self.base = base
+        self.last = last
+        self.decided = last.index
+        self._rounds = [last]
+        self._first = last.index
+        self._bytes = len(last.encoded)
         self.sessions.start_at(last.index, sessions)
-        self.lists, self.expelled, self.raised = [], [], 0
+        self.lists = []
+        self.expelled = []
+        self.raised = 0
         for change in checkpoint.changes:
-            self._note_change(change)
+            self._apply_member_round(change)
 
-    def _note_change(self, round_: Round) -> None:
+    def _apply_member_round(self, round_: Round) -> None:
         self.lists.append((round_.index, round_.members))
         if round_.level:
             self.raised = round_.index
@@ -76,66 +82,70 @@ class Log:
 
     @property
     def members(self) -> tuple[Member, ...]:
-        """The newest list of members in this log, decided or not (rule 77); empty where it has none."""
+        """The newest list of members in the log, decided or not (invariant 77). Empty if there is none."""
         return self.lists[-1][1] if self.lists else ()
 
     @property
     def listed(self) -> int:
-        """The round that holds `members`, 0 where there is none."""
+        """The index of the round that holds `members`, or 0 if there is none."""
         return self.lists[-1][0] if self.lists else 0
 
     @property
     def level(self) -> int:
-        """The level that is decided: 1 if every member can follow a compacted log (rule 96)."""
-        return int(0 < self.raised <= self.decided)
+        """The decided level of the log format: 1 if every member supports compaction (invariant 96), otherwise 0."""
+        return 1 if 0 < self.raised <= self.decided else 0
 
     def restore(self, after: int, rounds: Sequence[Round], decided: int) -> None:
-        """Replay one frame of the journal: `rounds` replace everything after round `after`; `decided` was known by then.
+        """Replay one frame of the journal, in which `rounds` replace everything after round `after`.
 
-        Memory stays flat, because only undecided rounds can still be cut (rule 59). A stored decided index is a hint and
-        never above the last durable round (rule 23).
+        `decided` is the commit index that was stored with the frame. It is only a hint, and is capped at the last round on disk
+        (invariant 23). Memory use stays flat, because only undecided rounds can still be truncated (invariant 59).
         """
         self.cut_after(after)
         for round_ in rounds:
             self.append(round_)
         self.decide(max(self.decided, min(decided, self.last.index)))
-        self.trim(self.decided)  # a cut down to the decided round must not need the journal, which is still being read
+        # Keep the last decided round: truncating back to it must not need the journal, which is still being replayed.
+        self.trim(self.decided)
 
     def cut_after(self, index: int) -> None:
-        """Truncate the log after round `index`; the removed rounds must be undecided (rule 12)."""
+        """Delete the rounds after `index` and undo their effects. Decided rounds are never deleted (invariant 12)."""
         assert index >= self.decided, f"rounds after {index} are to be cut, but {self.decided} is decided"
         while self.last.index > index:
-            before = self.round(self.last.index - 1)
-            cut = self._rounds.pop()
-            self._bytes -= len(cut.encoded)
-            self.sessions.revert(cut)
-            self.last = before
-            if cut.members:
+            previous = self.round(self.last.index - 1)
+            removed = self._rounds.pop()
+            self._bytes -= len(removed.encoded)
+            self.sessions.revert(removed)
+            self.last = previous
+            if removed.members:
                 self.lists.pop()
-            if cut.expelled:
+            if removed.expelled:
                 self.expelled.pop()
-            if cut.level:
+            if removed.level:
                 self.raised = 0
 
     def decide(self, index: int) -> None:
-        """Raise `decided` to `index`."""
+        """Advance the commit index to `index`."""
         assert self.decided <= index <= self.last.index, (self.decided, index, self.last.index)
         self.decided = index
 
     def trim(self, keep_from: int) -> None:
-        """Drop decided rounds before `keep_from` from memory while they exceed `kept_bytes`."""
+        """Drop decided rounds before `keep_from` from memory, oldest first, until at most `kept_bytes` remain."""
         keep_from = min(keep_from, self.decided + 1)
         self.sessions.final = max(self.sessions.final, keep_from - 1)
-        drop = 0
-        while self._bytes > self._kept_bytes and drop < len(self._rounds) - 1 and self._rounds[drop].index < keep_from:
-            self._bytes -= len(self._rounds[drop].encoded)
-            drop += 1
-        if drop:
-            del self._rounds[:drop]
-            self._first += drop
+        dropped = 0
+        while self._bytes > self._kept_bytes and dropped < len(self._rounds) - 1:  # the last round always stays
+            oldest = self._rounds[dropped]
+            if oldest.index >= keep_from:
+                break
+            self._bytes -= len(oldest.encoded)
+            dropped += 1
+        if dropped:
+            del self._rounds[:dropped]
+            self._first += dropped
 
     def round(self, index: int) -> Round:
-        """Return a round that the log must have, `ORIGIN` for 0."""
+        """Return the round with this index, which must be in the log. Round 0 is `ORIGIN`."""
         assert 0 <= index <= self.last.index, (index, self.last.index)
         if index == self.last.index:
             return self.last
@@ -150,7 +160,7 @@ class Log:
         return stored[0]
 
     def round_if_sound(self, index: int) -> Round | None:
-        """Return a round that the log must have, or None if it is damaged in the journal."""
+        """Like `round`, but return None if the round is damaged in the journal."""
         if self._first <= index <= self.last.index:
             return self._rounds[index - self._first]
         if index in (0, self.base.index):
@@ -159,22 +169,23 @@ class Log:
         return stored[0] if stored else None
 
     def batch_if_sound(self, first: int, max_bytes: int) -> tuple[Round, ...]:
-        """Return what `batch` does, but only up to the first round that is damaged in the journal."""
+        """Like `batch`, but stop before the first round that is damaged in the journal."""
         if first >= self._first:
             return self.batch(first, max_bytes)
         return tuple([round_ for round_ in self._read_if_sound(first, max_bytes) if round_.index <= self.last.index])
 
     def is_in_memory(self, index: int) -> bool:
-        """Whether a round can be looked up without reading the journal."""
+        """Return True if a round can be looked up without reading the journal."""
         return index >= self._first
 
     def batch(self, first: int, max_bytes: int) -> tuple[Round, ...]:
-        """Rounds from `first` on, at least one if there is one, up to about `max_bytes`."""
+        """Return the rounds from `first` on, up to about `max_bytes`. The first one is included even if it is larger."""
         if first > self.last.index:
             return ()
         if first < self._first:
             return tuple([round_ for round_ in self._read(first, max_bytes) if round_.index <= self.last.index])
-        start, size = first - self._first, 0
+        start = first - self._first
+        size = 0
         for stop in range(start, len(self._rounds)):
             size += len(self._rounds[stop].encoded)
             if size > max_bytes and stop > start:
@@ -182,11 +193,12 @@ class Log:
         return tuple(self._rounds[start:])
 
     def find_offset(self, offset: int) -> int:
-        """The index of the last round that ends at or before `offset`, or else of the base; by bisection.
+        """Return the index of the last round that ends at or before a file offset, or else the index of the base.
 
-        Where the journal is damaged, the result may be an earlier round.
+        This is a binary search. If it meets damage in the journal, the result may be an earlier round.
         """
-        low, high = self.base.index, self.last.index
+        low = self.base.index
+        high = self.last.index
         if self._rounds and self._rounds[0].end <= offset:
             low = max(low, self._first)
         while low < high:

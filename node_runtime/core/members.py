@@ -1,7 +1,11 @@
-"""Who takes part: members change one at a time, through the log (rules 75 to 83; docs/decisions/0009).
+"""Changes of the cluster's members, one node at a time (invariants 75 to 83; docs/decisions/0009).
 
-A change is a round that holds the whole new list. It counts as soon as it is appended, and no longer when it is cut off.
-The leader adds a new member as a learner, makes it a voter once it keeps up, and hands over before it leaves itself.
+This follows chapter 4 of the thesis. A change is a round that holds the complete new list of members. It takes effect as soon
+as it is appended, and is undone if that round is truncated. The leader adds a node as a learner, and promotes it to voter once
+it has caught up. The leader itself is never removed: it transfers leadership first.
+
+A voter is identified by its node id and by the id of its journal. A node that has lost its disk has forgotten its votes, so it
+must not count as the voter that it was (invariant 76).
 """
 
 from __future__ import annotations
@@ -20,28 +24,32 @@ Members = tuple[Member, ...]
 
 
 def may_stand(core: CoreState) -> bool:
-    """Whether this node votes, with this journal, in the list that counts here: others stand for no election."""
-    is_voter = any(member.voter and member.seat == core.me and _is_own(core, member) for member in core.members)
-    return is_voter and not core.seat.is_stranger
+    """Return True if this node may start an election: it is a voter in the current list, with its present journal."""
+    if core.seat.is_stranger:
+        return False
+    return any(member.voter and member.seat == core.me and _has_own_journal(core, member) for member in core.members)
 
 
 def is_outside(core: CoreState) -> bool:
-    """Whether a node that was no first member has not been let in yet: its word could be taken for that of a lost journal."""
+    """Return True if this node has been neither invited nor listed.
+
+    A new node must stay silent until then, or it could be mistaken for an earlier node with the same id (invariant 75).
+    """
     return not core.seat.is_invited and not _was_listed(core)
 
 
 def may_vote(core: CoreState) -> bool:
-    """Whether this node can judge a candidate's log: a new one cannot before its own has the list that names it (rule 75)."""
+    """Return True if this node may vote. A new node may not until its log has the list that names it (invariant 75)."""
     return not core.seat.is_new or _was_listed(core)
 
 
-def is_journal(core: CoreState, seat: NodeId, journal: bytes) -> bool:
-    """Whether the member in this seat has this journal: another one is another voter (rule 76)."""
-    return all(member.journal in (ANY_JOURNAL, journal) for member in core.log.members if member.seat == seat)
+def is_journal(core: CoreState, node_id: NodeId, journal: bytes) -> bool:
+    """Return False if the current list names a different journal for this node id, which makes it a different voter."""
+    return all(member.journal in (ANY_JOURNAL, journal) for member in core.log.members if member.seat == node_id)
 
 
 def on_list(core: CoreState, members: Members) -> No:
-    """A leader proposes a new list: check that it is one step from the old one (rule 79)."""
+    """Check a list of members that the leader proposes, and connect to its nodes. Return `VoteResult.YES` if it is valid."""
     if not is_step(core.members, members):
         return No.MEMBERS
     meet(core, members)
@@ -49,331 +57,431 @@ def on_list(core: CoreState, members: Members) -> No:
 
 
 def is_step(old: Members, new: Members) -> bool:
-    """Whether at most one voter differs, so that majorities of both lists have a node in common."""
-    before, after = ({member.seat: member.journal for member in members if member.voter} for members in (old, new))
-    same_journals = all(before[seat] in (ANY_JOURNAL, after[seat]) for seat in before.keys() & after.keys())
-    return same_journals and len(before.keys() ^ after.keys()) <= 1
+    """Return True if the lists differ by at most one voter, so that any two of their majorities overlap (invariant 79)."""
+    old_journals = {member.seat: member.journal for member in old if member.voter}
+    new_journals = {member.seat: member.journal for member in new if member.voter}
+    for node in old_journals.keys() & new_journals.keys():
+        if old_journals[node] not in (ANY_JOURNAL, new_journals[node]):
+            return False
+    added_or_removed = old_journals.keys() ^ new_journals.keys()
+    return len(added_or_removed) <= 1
 
 
 def introduce(core: CoreState) -> None:
-    """A candidate's voters may be behind and not know it yet: say where it is before it asks them."""
+    """Send the list of members to all peers before asking for their votes. A peer that is behind may not know this node."""
     if core.log.lists:
         core.out.early.extend([(peer, Invite(core.term, core.members)) for peer in core.peers])
 
 
 def on_invite(core: CoreState, sender: NodeId, invite: Invite) -> None:
-    """Learn where the members are; a new node that is listed may take part from here on, also one whose log lost the list."""
-    meet(core, _news(core, sender, invite.members))
+    """Learn the members' addresses from an invitation, and join the cluster if it lists this node as a new member."""
+    meet(core, _merge_invitation(core, sender, invite.members))
     if sender == core.role.leader and invite.term == core.term:
-        _note_unheard(core)
-    listed = next((member for member in invite.members if member.seat == core.me), None)
-    if listed is None:
+        _record_unheard(core)
+    own_entry = _find_member(invite.members, core.me)
+    if own_entry is None:
         return
+    names_other_journal = own_entry.journal not in (ANY_JOURNAL, core.seat.journal)
     if not core.seat.is_new:
-        core.seat.is_stranger = listed.journal not in (ANY_JOURNAL, core.seat.journal) and not _was_listed(core)
-    if not core.seat.is_new or listed.journal not in (ANY_JOURNAL, core.seat.journal):
+        core.seat.is_stranger = names_other_journal and not _was_listed(core)
         return
-    if listed.journal == ANY_JOURNAL:
-        if listed.voter or _was_listed(core, core.log.decided):
-            return  # it was removed: with this journal it never comes back
+    if names_other_journal:
+        return
+    if own_entry.journal == ANY_JOURNAL:
+        if own_entry.voter:
+            return  # the entry is that of an initial member with the same id
+        if _was_listed(core, core.log.decided):
+            return  # this journal was removed from the cluster, and never comes back
         core.out.early.append((sender, Joins(invite.term, core.seat.journal)))
+    # If the entry names this journal already, the node has joined before and its log has since lost that list.
     core.seat.is_invited = True
 
 
-def _note_unheard(core: CoreState) -> None:
-    """A leader invites only members that it has not heard for a while, so this node's messages do not reach it (rule 99)."""
+def _find_member(members: Members, node_id: NodeId) -> Member | None:
+    for member in members:
+        if member.seat == node_id:
+            return member
+    return None
+
+
+def _record_unheard(core: CoreState) -> None:
+    """Record that this node's messages do not reach the leader, which only invites members that are silent (invariant 99)."""
     progress = core.progress
     if core.now - progress.unheard_at > core.timing.election_min:
         progress.unheard_since = core.now
     progress.unheard_at = core.now
 
 
-def _news(core: CoreState, sender: NodeId, members: Members) -> Members:
-    """What an invitation tells that the own list does not know better: its sender may be behind, or have left (rule 88).
+def _merge_invitation(core: CoreState, sender: NodeId, invited: Members) -> Members:
+    """Return the members of an invitation, preferring this node's own entries where it has them.
 
-    It is believed about its own seat, unless another one has followed it there.
+    The sender may be behind, or may have been removed (invariant 88). It is trusted only about itself, and not even that if an
+    earlier list names its journal, because another node may have taken over its id since.
     """
     current = {member.seat: member for member in core.log.members}
-    former = {(member.seat, member.journal) for _, listed in core.log.lists[:-1] for member in listed}
-    return tuple(
-        [
-            member if member.seat == sender and member[:2] not in former else current.get(member.seat, member)
-            for member in members
-        ]
-    )
+    former: set[tuple[NodeId, bytes]] = set()
+    for _, members in core.log.lists[:-1]:
+        former.update([(member.seat, member.journal) for member in members])
+    merged: list[Member] = []
+    for member in invited:
+        is_trusted = member.seat == sender and (member.seat, member.journal) not in former
+        merged.append(member if is_trusted else current.get(member.seat, member))
+    return tuple(merged)
 
 
 def expelled(core: CoreState) -> frozenset[bytes]:
-    """The keys of former members, which open nothing here any more (rule 86).
+    """Return the keys of former members, whose connections are to be refused (invariant 86).
 
-    The leader still hears one that is being told that it was removed.
+    A key is revoked once the removal is decided. The leader accepts it a little longer, to tell that node about its removal.
     """
-    upto = core.log.decided
-    if isinstance(core.role, Leader) and not core.role.peers.keys() | core.role.leaving.keys() <= set(core.peers):
-        upto = min(upto, core.log.listed - 1)
-    return frozenset([key for index, key in core.log.expelled if index <= upto])
+    last_round = core.log.decided
+    if isinstance(core.role, Leader):
+        tracked = core.role.peers.keys() | core.role.leaving.keys()
+        is_notifying_removed = not tracked <= set(core.peers)
+        if is_notifying_removed:
+            last_round = min(last_round, core.log.listed - 1)
+    return frozenset([key for index, key in core.log.expelled if index <= last_round])
 
 
-def _is_own(core: CoreState, member: Member) -> bool:
-    return member.journal == core.seat.journal or (member.journal == ANY_JOURNAL and not core.seat.is_new)
+def _has_own_journal(core: CoreState, member: Member) -> bool:
+    """Return True if a member's entry refers to this node's journal. An entry without a journal means an initial member."""
+    if member.journal == core.seat.journal:
+        return True
+    return member.journal == ANY_JOURNAL and not core.seat.is_new
 
 
-def _was_listed(core: CoreState, upto: int | None = None) -> bool:
-    """Whether any list in the log, up to this round, has this node with this journal."""
-    lists = [members for index, members in core.log.lists if upto is None or index <= upto]
-    return any((member.seat, member.journal) == (core.me, core.seat.journal) for members in lists for member in members)
+def _was_listed(core: CoreState, last_round: int | None = None) -> bool:
+    """Return True if any list in the log, optionally only up to `last_round`, names this node with its present journal."""
+    for index, members in core.log.lists:
+        if last_round is not None and index > last_round:
+            continue
+        for member in members:
+            if member.seat == core.me and member.journal == core.seat.journal:
+                return True
+    return False
 
 
 def meet(core: CoreState, members: Members) -> None:
-    """Have the driver connect to these, with the journals that are known of them."""
+    """Accept messages from these members, and have the driver connect to them."""
     core.links.seats.update([member.seat for member in members])
     core.out.contacts.extend(members)
 
 
-# --- what the operator wants ---
+# --- the operator's requests ---
 
 
 def objection(core: CoreState, item: AddMember | RemoveMember | HandOver) -> str:
-    """Why this node cannot do that now; empty if it can."""
-    leader, seat = core.role, item.seat
-    if not isinstance(leader, Leader) or not core.leads:
-        return "this node does not lead" if core.role.leader != core.me else "this leader has not decided anything yet"
-    if isinstance(item, RemoveMember) and _is_joining(leader, seat):
+    """Return the reason why this node cannot carry out a request now, or an empty string if it can."""
+    leader = core.role
+    node = item.seat
+    if not isinstance(leader, Leader):
+        return "this node is not the leader"
+    if not core.leads:
+        return "the leader was only just elected and is not ready yet"
+    if isinstance(item, RemoveMember) and _is_joining(leader, node):
         return ""
     if leader.change is not None or leader.successor is not None or core.log.listed > core.log.decided:
-        return "another change is under way"
-    member = next((member for member in core.members if member.seat == seat), None)
+        return "another membership change is in progress"
+
+    member = _find_member(core.members, node)
     if isinstance(item, AddMember):
-        learner = next((member.seat for member in core.members if not member.voter), None)
         if member is not None:
-            return f"node {seat} is a member already"
-        return "" if learner is None else f"node {learner} is still catching up, and members join one at a time"
+            return f"node {node} is already a member"
+        learners = [other.seat for other in core.members if not other.voter]
+        if learners:
+            return f"node {learners[0]} is still catching up, and members join one at a time"
+        return ""
     if member is None:
-        return f"node {seat} is not a member"
-    if seat == core.me:
-        return f"node {seat} leads" if isinstance(item, HandOver) else f"node {seat} leads: let another node lead first"
+        return f"node {node} is not a member"
+
     if isinstance(item, HandOver):
-        is_ready = member.voter and core.now - leader.peers[seat].heard <= core.timing.election_min + core.election.slack
-        return "" if is_ready else f"node {seat} cannot lead now"
-    if seat not in silent_members(core, leader) and _has_lost_data(core):
-        return f"the leader is repairing damaged data, and node {seat} may have the only sound copy"
-    rest = [node for node in core.nodes if node != seat]
-    return "" if is_heard(core, leader, rest) else f"without node {seat}, no majority is there"
+        if node == core.me:
+            return f"node {node} is already the leader"
+        silence = core.now - leader.peers[node].heard
+        if not member.voter or silence > core.timing.election_min + core.election.slack:
+            return f"node {node} cannot become the leader now: it is unreachable or still catching up"
+        return ""
+
+    if node == core.me:
+        return f"node {node} is the leader: transfer leadership to another node first"
+    if node not in silent_members(core, leader) and _has_lost_data(core):
+        return f"the leader is repairing damaged data, and node {node} may have the only intact copy"
+    remaining = [voter for voter in core.nodes if voter != node]
+    if not is_heard(core, leader, remaining):
+        return f"removing node {node} would leave no reachable majority"
+    return ""
 
 
 def _has_lost_data(core: CoreState) -> bool:
-    """Whether this node depends on other members for rounds or for parts of the file (rule 103)."""
+    """Return True if this node needs other members to restore rounds or parts of the file (invariant 103)."""
     return any(damage.part != CHECKPOINT for damage in core.damage.values())
 
 
 def on_add(core: CoreState, item: AddMember) -> None:
-    """Invite a new member."""
+    """Start inviting a new member."""
     if not objection(core, item):
         leader = core.role
         assert isinstance(leader, Leader)
-        leader.peers.pop(item.seat, None)  # a member that left this seat
+        # Forget a removed member that had the same id.
+        leader.peers.pop(item.seat, None)
         leader.leaving.pop(item.seat, None)
         leader.change = Change(item.seat, item.address)
         meet(core, (Member(item.seat, ANY_JOURNAL, False, item.address),))
 
 
 def on_remove(core: CoreState, item: RemoveMember) -> None:
-    """Let a member go, or withdraw an invitation."""
+    """Start removing a member, or withdraw an invitation."""
     if not objection(core, item):
         leader = core.role
         assert isinstance(leader, Leader)
-        is_withdrawn = _is_joining(leader, item.seat) and not item.key
-        leader.change = None if is_withdrawn else Change(item.seat, None, expelled=item.key)
+        if _is_joining(leader, item.seat) and not item.key:
+            leader.change = None
+        else:
+            leader.change = Change(item.seat, address=None, expelled=item.key)
 
 
 def on_hand_over(core: CoreState, item: HandOver) -> None:
-    """Stop proposing until another node leads, or has failed to."""
+    """Start a leadership transfer. No round is proposed until it has succeeded or failed."""
     if not objection(core, item):
         assert isinstance(core.role, Leader)
         core.role.successor = Successor(item.seat, core.now + core.timing.election_max)
 
 
 def on_joins(core: CoreState, sender: NodeId, joins: Joins) -> None:
-    """The new member has named its journal."""
+    """Record the id of the journal that an invited node reports."""
     leader = core.role
     if isinstance(leader, Leader) and _is_joining(leader, sender):
         assert leader.change is not None
         leader.change.journal = joins.journal
 
 
-def _is_joining(leader: Leader, seat: NodeId) -> bool:
-    return leader.change is not None and leader.change.seat == seat and leader.change.address is not None
+def _is_joining(leader: Leader, node_id: NodeId) -> bool:
+    """Return True if this node has been invited, and is not in the list of members yet."""
+    return leader.change is not None and leader.change.seat == node_id and leader.change.address is not None
 
 
 # --- the leader's side ---
 
 
 def is_heard(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> bool:
-    """Whether a majority of these was heard within an election timeout."""
-    limit = core.now - core.timing.election_max - core.election.slack
-    heard = [seat for seat in voters if seat == core.me or (seat in leader.peers and leader.peers[seat].heard >= limit)]
-    return len(heard) >= majority(len(voters))
+    """Return True if the leader has heard from a majority of `voters`, counting itself, within an election timeout."""
+    cutoff = core.now - core.timing.election_max - core.election.slack
+    heard = 0
+    for node in voters:
+        if node == core.me or (node in leader.peers and leader.peers[node].heard >= cutoff):
+            heard += 1
+    return heard >= majority(len(voters))
 
 
 def silent_members(core: CoreState, leader: Leader) -> list[NodeId]:
     """Return the members that the leader has not heard within an election timeout."""
-    limit = core.now - core.timing.election_max - core.election.slack
-    return [node for node in core.peers if leader.peers[node].heard < limit]
+    cutoff = core.now - core.timing.election_max - core.election.slack
+    return [node for node in core.peers if leader.peers[node].heard < cutoff]
 
 
 def next_list(core: CoreState, leader: Leader) -> Members | None:
-    """Look after the members, once a step; returns the list that is to be proposed now.
+    """Advance any change of members or leader that is in progress. Return the list of members to propose now, if there is one.
 
-    That is only when nothing is undecided, so a round of this term is decided (rule 78). Until then, no other is proposed.
+    A list is proposed only when every round is decided. That includes the no-op of this term, without which two leaders could
+    each change the list with majorities that do not overlap (invariant 78). Other proposals pause until the list is decided.
     """
     log = core.log
     if leader.successor is not None:
-        _hand_over(core, leader, leader.successor)
+        _advance_transfer(core, leader, leader.successor)
     if core.now >= leader.heartbeat:
-        _invite(core, leader)
+        _send_invitations(core, leader)
     if log.listed > log.decided:
         leader.is_pausing = True
         return None
-    _see_off(core, leader)
-    wanted = _wanted(core, leader) or _to_name(core, leader) or _to_raise(core) if leader.successor is None else None
-    leader.is_pausing = wanted is not None or leader.successor is not None or _is_first_to_come(core, leader)
-    return _with_journals(core, leader, wanted) if wanted is not None and log.decided == log.last.index else None
+    _notify_removed_members(core, leader)
+    if leader.successor is not None:
+        leader.is_pausing = True
+        return None
+
+    wanted = _changed_members(core, leader)
+    if not wanted and (_can_record_journals(core, leader) or level_for(core, core.members)):
+        wanted = core.members  # the same nodes, proposed again to record their journals or to raise the level
+    if not wanted:
+        leader.is_pausing = _awaits_first_list(core, leader)
+        return None
+    leader.is_pausing = True
+    if log.decided < log.last.index:
+        return None
+    return _with_journals(core, leader, wanted)
 
 
-def _wanted(core: CoreState, leader: Leader) -> Members | None:
-    members, change = core.members, leader.change
+def _changed_members(core: CoreState, leader: Leader) -> Members | None:
+    """Return the list after the next change that is ready: a removal, an addition, or the promotion of a learner."""
+    members = core.members
+    change = leader.change
     if change is not None and change.address is None:
-        rest = tuple([member for member in members if member.seat != change.seat])
-        voters = [member.seat for member in rest if member.voter]
+        remaining = tuple([member for member in members if member.seat != change.seat])
+        voters = [member.seat for member in remaining if member.voter]
         if not is_heard(core, leader, voters):
-            leader.change = None  # rule 81
-        elif _can_go_on(core, leader, voters):
-            return rest
+            leader.change = None  # cancel the removal: the rest of the cluster would have no quorum (invariant 81)
+        elif _is_majority_caught_up(core, leader, voters):
+            return remaining
     elif change is not None and change.address is not None and change.journal is not None:
-        return tuple(sorted([*members, Member(change.seat, change.journal, False, change.address)]))
+        learner = Member(change.seat, change.journal, voter=False, address=change.address)
+        return tuple(sorted([*members, learner]))
+
     for member in members:
-        has_list = member.voter or leader.peers[member.seat].match >= core.log.listed  # without it, it could not vote
-        if not member.voter and has_list and _has_kept_up(core, leader, member.seat):
-            return tuple([each._replace(voter=True) if each is member else each for each in members])
+        if member.voter:
+            continue
+        # A learner cannot vote before it has the list that names it.
+        has_list = leader.peers[member.seat].match >= core.log.listed
+        if has_list and _has_kept_up(core, leader, member.seat):
+            promoted = member._replace(voter=True)
+            return tuple([promoted if other is member else other for other in members])
     return None
 
 
-def _is_first_to_come(core: CoreState, leader: Leader) -> bool:
-    """Whether no message has ever been proposed, and none may be before a list names the journals (rule 84)."""
+def _awaits_first_list(core: CoreState, leader: Leader) -> bool:
+    """Return True if this is a new cluster, which proposes no message until a list names the journals (invariant 84)."""
     return not core.log.lists and core.log.last.end == 0 and not _has_older_version(core, leader)
 
 
 def _has_older_version(core: CoreState, leader: Leader) -> bool:
-    """Whether somebody answers without naming its journal: it could not read a list of members either."""
-    return core.seat.journal == ANY_JOURNAL or any(
-        progress.answered and progress.journal == ANY_JOURNAL for progress in leader.peers.values()
-    )
+    """Return True if a node votes without naming its journal. Such a node is too old to read a list of members."""
+    if core.seat.journal == ANY_JOURNAL:
+        return True
+    return any(progress.answered and progress.journal == ANY_JOURNAL for progress in leader.peers.values())
 
 
-def _to_name(core: CoreState, leader: Leader) -> Members | None:
-    """The members, if journals of theirs can be named now that no list names.
-
-    The first list waits a heartbeat for those that are slow. In a log that an older version may have begun it waits for all,
-    since a silent member may still run that version.
-    """
-    nameless = [member.seat for member in core.members if member.journal == ANY_JOURNAL]
-    silent = [seat for seat in nameless if seat != core.me and leader.peers[seat].journal == ANY_JOURNAL]
-    if len(silent) == len(nameless) or _has_older_version(core, leader):
-        return None
-    is_enough = not silent or core.log.lists or (core.log.last.end == 0 and len(leader.lately) > 1)
-    return core.members if is_enough else None
-
-
-def _to_raise(core: CoreState) -> Members | None:
-    """The members, if a round that lists them again can raise the level now."""
-    return core.members if level_for(core, core.members) else None
+def _can_record_journals(core: CoreState, leader: Leader) -> bool:
+    """Return True if the leader knows journals that the list of members does not name yet, and should record them now."""
+    unnamed = [member.seat for member in core.members if member.journal == ANY_JOURNAL]
+    unknown = [node for node in unnamed if node != core.me and leader.peers[node].journal == ANY_JOURNAL]
+    if len(unknown) == len(unnamed) or _has_older_version(core, leader):
+        return False
+    if not unknown or core.log.lists:
+        return True
+    # This is the first list, and some members have not answered. A new cluster waits one heartbeat for them. If the log has
+    # messages, an older version may have written them, and a silent member may still run it: then wait for all members.
+    is_new_cluster = core.log.last.end == 0
+    return is_new_cluster and len(leader.lately) > 1
 
 
 def level_for(core: CoreState, members: Members) -> int:
-    """The level to raise the log to, or 0: the operator has to want it, and all members have to be able to follow (rule 96)."""
-    is_due = core.compaction.is_wanted and core.log.lists and not core.log.raised
-    return LEVEL if is_due and not below_level(core, members) else 0
+    """Return the level to raise the log format to, or 0 to leave it.
+
+    It is raised once, if compaction is enabled and every member supports it (invariant 96).
+    """
+    if not core.compaction.is_wanted or not core.log.lists or core.log.raised:
+        return 0
+    if below_level(core, members):
+        return 0
+    return LEVEL
 
 
 def below_level(core: CoreState, members: Members) -> list[NodeId]:
-    """Those that run an older version, or may, because they are not connected."""
-    return [member.seat for member in members if member.seat != core.me and core.links.levels.get(member.seat, 0) < LEVEL]
+    """Return the members that run an older version, or that may do so because they are not connected."""
+    others = [member.seat for member in members if member.seat != core.me]
+    return [node for node in others if core.links.levels.get(node, 0) < LEVEL]
 
 
 def key_of_leaver(leader: Leader, members: Members) -> bytes:
-    """The key that is to be expelled with this list: that of the node that the operator wants to leave, if it leaves now."""
+    """Return the key to revoke together with this list: that of the node which it removes. Empty if there is none."""
     change = leader.change
-    return change.expelled if change is not None and change.seat not in [member.seat for member in members] else b""
+    if change is None or _find_member(members, change.seat) is not None:
+        return b""
+    return change.expelled
 
 
-def _can_go_on(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> bool:
-    """Whether a majority of these has nearly everything: nothing is decided before it has the list that leaves them alone.
+def _is_majority_caught_up(core: CoreState, leader: Leader, voters: Sequence[NodeId]) -> bool:
+    """Return True if a majority of `voters` has nearly the whole log, so that they can carry on after a removal.
 
-    A round of this term is among it, so none of them is recovering: such a node could elect nobody (rules 21 and 81).
+    Nothing is decided until such a majority has stored the new list. It must also have a round of this term, which shows that
+    none of its nodes is recovering: those could not elect a leader (invariants 21 and 81).
     """
-    held = reached_by_majority([core.log.decided if seat == core.me else leader.peers[seat].match for seat in voters])
-    return held >= leader.noop and _is_level(core, leader, held)
+    matches = [core.log.decided if node == core.me else leader.peers[node].match for node in voters]
+    index = reached_by_majority(matches)
+    return index >= leader.noop and _is_nearly_caught_up(core, leader, index)
 
 
-def _is_level(core: CoreState, leader: Leader, held: int) -> bool:
-    """Whether only two ballots are missing; or, on a slow disk or link, only what was decided a few heartbeats ago."""
-    one_ballot = core.limits.rounds_in_flight + len(core.members)  # rounds are split, one for each writer
-    return held + 2 * one_ballot >= core.log.decided or any(held >= decided for decided in leader.lately)
+def _is_nearly_caught_up(core: CoreState, leader: Leader, index: int) -> bool:
+    """Return True if a log that ends at `index` is at most two ballots behind, or at most a few heartbeats.
+
+    The second condition is for slow disks and links.
+    """
+    rounds_per_ballot = core.limits.rounds_in_flight + len(core.members)  # a round may be split into one per writer
+    if index + 2 * rounds_per_ballot >= core.log.decided:
+        return True
+    return any(index >= decided for decided in leader.lately)
 
 
-def _has_kept_up(core: CoreState, leader: Leader, seat: NodeId) -> bool:
-    """Whether a learner has had nearly everything for an election timeout (rule 80)."""
-    progress = leader.peers[seat]
-    if (
-        not _is_level(core, leader, progress.match)
-        or core.now - progress.heard > core.timing.election_min + core.election.slack
-    ):
+def _has_kept_up(core: CoreState, leader: Leader, learner: NodeId) -> bool:
+    """Track whether a learner is caught up. Return True once it has been for a whole election timeout (invariant 80)."""
+    progress = leader.peers[learner]
+    is_silent = core.now - progress.heard > core.timing.election_min + core.election.slack
+    if is_silent or not _is_nearly_caught_up(core, leader, progress.match):
         progress.level_since = None
-    elif progress.level_since is None:
+        return False
+    if progress.level_since is None:
         progress.level_since = core.now
-    return progress.level_since is not None and core.now - progress.level_since >= core.timing.election_max
+    return core.now - progress.level_since >= core.timing.election_max
 
 
 def _with_journals(core: CoreState, leader: Leader, members: Iterable[Member]) -> Members:
-    """Name the journals of first members too, as far as they were heard in this term."""
-    journals = {seat: progress.journal for seat, progress in leader.peers.items()} | {core.me: core.seat.journal}
-    return tuple([each._replace(journal=journals[each.seat]) if each.journal == ANY_JOURNAL else each for each in members])
+    """Return the members with their missing journal ids filled in, as far as the leader has learned them in this term."""
+    journals = {node: progress.journal for node, progress in leader.peers.items()}
+    journals[core.me] = core.seat.journal
+    completed: list[Member] = []
+    for member in members:
+        if member.journal == ANY_JOURNAL:
+            completed.append(member._replace(journal=journals[member.seat]))
+        else:
+            completed.append(member)
+    return tuple(completed)
 
 
-def _invite(core: CoreState, leader: Leader) -> None:
-    """Write to the node that is to join, and to silent members, which may not know this leader."""
-    change, members = leader.change, core.members
+def _send_invitations(core: CoreState, leader: Leader) -> None:
+    """Send the list of members to the node that is to join, and to silent members, which may not know this leader."""
+    change = leader.change
+    members = core.members
     if change is not None and change.address is not None and change.journal is None:
-        guest = Member(change.seat, ANY_JOURNAL, False, change.address)
-        core.out.early.append((change.seat, Invite(core.term, tuple(sorted([*members, guest])))))
-    silent = [seat for seat, progress in leader.peers.items() if core.now - progress.heard > core.timing.election_min]
+        newcomer = Member(change.seat, ANY_JOURNAL, voter=False, address=change.address)
+        with_newcomer = tuple(sorted([*members, newcomer]))
+        core.out.early.append((change.seat, Invite(core.term, with_newcomer)))
     if core.log.lists:
-        core.out.early.extend([(seat, Invite(core.term, members)) for seat in silent])
+        for node, progress in leader.peers.items():
+            if core.now - progress.heard > core.timing.election_min:
+                core.out.early.append((node, Invite(core.term, members)))
 
 
-def _see_off(core: CoreState, leader: Leader) -> None:
-    """Members that were removed get the round that says so, once it is decided; before, they might be needed again."""
+def _notify_removed_members(core: CoreState, leader: Leader) -> None:
+    """Keep replicating to removed members until they have the round that removes them, or have been silent for too long.
+
+    This starts only once that round is decided, because until then they might be needed again.
+    """
     leader.peers.update(leader.leaving)
     leader.leaving.clear()
-    seats = {member.seat for member in core.members}
-    for seat in [seat for seat in leader.peers if seat not in seats]:
-        progress = leader.peers[seat]
+    current = {member.seat for member in core.members}
+    removed = [node for node in leader.peers if node not in current]
+    for node in removed:
+        progress = leader.peers[node]
         progress.counts = False
-        if progress.match >= core.log.listed or core.now - progress.heard > 2 * core.timing.election_max:
-            del leader.peers[seat]
+        is_silent = core.now - progress.heard > 2 * core.timing.election_max
+        if progress.match >= core.log.listed or is_silent:
+            del leader.peers[node]
 
 
-def _hand_over(core: CoreState, leader: Leader, successor: Successor) -> None:
-    """Tell the successor to stand once it has everything; go on leading if it does not.
+def _advance_transfer(core: CoreState, leader: Leader, transfer: Successor) -> None:
+    """Send `TimeoutNow` to the target once it has the whole log. Abandon the transfer at its deadline.
 
-    No ballot follows that word. So one that does, tells a successor that was frozen meanwhile that it is too late.
+    After `TimeoutNow` the target gets no ballots unless the transfer is abandoned. So if it was paused in between, a ballot
+    tells it that the request is out of date.
     """
-    progress = leader.peers.get(successor.seat)
-    if progress is None or core.now >= successor.until:
-        core.trace("handover", to=successor.seat, ok=False)
-        leader.successor = leader.waits_for = None
-    elif not successor.asked and progress.match == core.log.last.index and core.upto.written >= core.log.decided:
-        core.trace("handover", to=successor.seat, ok=True)
-        core.out.replies.append((successor.seat, TakeOver(core.term)))
-        successor.asked, successor.until = True, core.now + core.timing.election_min
-        leader.waits_for = successor.seat
+    progress = leader.peers.get(transfer.seat)
+    if progress is None or core.now >= transfer.until:
+        core.trace("handover", to=transfer.seat, ok=False)
+        leader.successor = None
+        leader.waits_for = None
+        return
+    has_whole_log = progress.match == core.log.last.index
+    if not transfer.asked and has_whole_log and core.upto.written >= core.log.decided:
+        core.trace("handover", to=transfer.seat, ok=True)
+        core.out.replies.append((transfer.seat, TakeOver(core.term)))
+        transfer.asked = True
+        transfer.until = core.now + core.timing.election_min
+        leader.waits_for = transfer.seat

@@ -1,4 +1,4 @@
-"""Majorities of the configured nodes, never of the live connections (rules 4 and 18)."""
+"""Majorities. They are always majorities of the configured voters, never of those that are connected (invariant 18)."""
 
 from __future__ import annotations
 
@@ -6,18 +6,21 @@ from collections.abc import Iterable
 
 
 def majority(nodes: int) -> int:
-    """How many of `nodes` make a majority."""
+    """Return the size of a majority of `nodes` voters."""
     return nodes // 2 + 1
 
 
 def reached_by_majority(positions: Iterable[int]) -> int:
-    """The highest position that a majority has reached; one position for each configured node."""
+    """Return the highest position that a majority has reached, given one position for each voter.
+
+    Given the match indexes, this is the highest round that is stored on a majority.
+    """
     ordered = sorted(positions)
     return ordered[(len(ordered) - 1) // 2]
 
 
 class VoteCount:
-    """Votes counted as a set of configured nodes: duplicates and unknown nodes do not count (rule 4)."""
+    """The votes of one election. They are a set of voters, so duplicates and unknown nodes do not count (invariant 4)."""
 
     def __init__(self, voters: Iterable[int]) -> None:
         self._voters = frozenset(voters)
@@ -30,5 +33,5 @@ class VoteCount:
 
     @property
     def won(self) -> bool:
-        """Whether a majority granted its vote."""
+        """True if a majority has granted its vote."""
         return len(self.granted) >= majority(len(self._voters))

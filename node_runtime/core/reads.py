@@ -1,18 +1,23 @@
-"""Linearizable reads (rules 57 and 113): a session's last number, or the end of the log, as of after the question arrived.
+"""Linearizable reads of a session's last number, or of the end of the log (invariants 57 and 113).
 
-The node asks the leader up to which round the log is decided. The leader confirms with a majority that it still leads, and
-replies when these rounds are in the file; the node answers once it knows them too. That is Raft's read index, without a lease
-and without a clock. One request is in flight at a time; the next one serves everybody who asked in the meantime.
+This is Raft's read index (thesis section 6.4), which needs no lease and no clock:
+
+1. The node asks the leader how far the log is decided. That round is the read index.
+2. The leader confirms with a majority that it is still the leader, and replies once the read index is in the file.
+3. The node answers its client once it has caught up to the read index itself.
+
+A node has one request in flight at a time. The next one serves all clients that asked in the meantime.
 """
 
 from __future__ import annotations
 
 from node_runtime.core import turns
-from node_runtime.core.intake import Intake, Refused, Standing
+from node_runtime.core.answers import Refused, Standing
+from node_runtime.core.intake import Intake
 from node_runtime.core.state import CoreState, Leader, Question, Read
 from node_runtime.protocol.messages import NodeId, ReadReply, ReadRequest, Written
 
-LOG_END = ""  # in place of a session's name, asks for the end of the log
+LOG_END = ""  # used as the name of the session to ask for the end of the log
 
 
 def readable_end(core: CoreState) -> int:
@@ -21,18 +26,21 @@ def readable_end(core: CoreState) -> int:
 
 
 def ask_leader(core: CoreState) -> None:
-    """Send a request for the questions that wait, unless one is under way; repeat one that was lost or whose leader is gone."""
-    reads, leader = core.reads, core.role.leader
+    """Send the leader a request for the waiting queries, unless one is in flight. Resend after a timeout or in a new term."""
+    reads = core.reads
+    leader = core.role.leader
     if leader is None or not (reads.waiting or reads.under_way):
         return
-    is_repeated = bool(reads.under_way) and reads.term == core.term
-    if is_repeated and core.now < reads.again:
+    is_retry = bool(reads.under_way) and reads.term == core.term
+    if is_retry and core.now < reads.again:
         return
-    if not is_repeated:  # one that is repeated keeps its number: on a slow link, the reply to the first one comes last
+    # A retry keeps its number, because on a slow link the reply to the first attempt may still arrive.
+    if not is_retry:
         reads.under_way += reads.waiting
         reads.waiting = []
         reads.number += 1
-    reads.term, reads.again = core.term, core.now + core.timing.retry
+    reads.term = core.term
+    reads.again = core.now + core.timing.retry
     request = ReadRequest(core.term, reads.number)
     if leader == core.me:
         on_request(core, core.me, request)
@@ -41,14 +49,16 @@ def ask_leader(core: CoreState) -> None:
 
 
 def on_request(core: CoreState, sender: NodeId, request: ReadRequest) -> None:
-    """A node wants to know how far the log is decided."""
+    """On the leader, record the read index for a request and start confirming leadership."""
     leader = core.role
     if isinstance(leader, Leader):
-        leader.reads.append(Read(sender, request.number, leader.ask(), max(core.log.decided, leader.noop)))
+        # A new leader does not know how far the log is decided, but everything decided comes before its no-op.
+        read_index = max(core.log.decided, leader.noop)
+        leader.reads.append(Read(sender, request.number, leader.ask(), read_index))
 
 
 def on_reply(core: CoreState, _: NodeId, reply: ReadReply) -> None:
-    """The leader has confirmed it: the rounds up to this one are decided and in the file."""
+    """Mark the queries in flight as confirmed. The reply also shows that its round is decided and written."""
     reads = core.reads
     if reply.number == reads.number and reads.under_way:
         reads.confirmed.append((reply.round, reads.under_way))
@@ -58,54 +68,69 @@ def on_reply(core: CoreState, _: NodeId, reply: ReadReply) -> None:
 
 
 def answer(core: CoreState) -> None:
-    """Reply to the nodes that asked this leader, and answer this node's clients as soon as it knows enough itself."""
-    leader, reads = core.role, core.reads
+    """Finish the reads that are ready: reply to other nodes if this is the leader, and answer this node's own clients."""
+    leader = core.role
     if isinstance(leader, Leader) and leader.reads and core.leads:
         confirmed = leader.confirmed
-        while leader.reads and leader.reads[0].question <= confirmed and leader.reads[0].upto <= core.upto.written:
-            _reply(core, leader.reads.popleft())
-    while reads.confirmed and reads.confirmed[0][0] <= core.upto.answered >= core.log.sessions.final:
-        for question in reads.confirmed.popleft()[1]:
-            _answer(core, question)
+        while leader.reads:
+            read = leader.reads[0]
+            if read.question > confirmed or read.upto > core.upto.written:
+                break
+            _send_reply(core, leader.reads.popleft())
+
+    reads = core.reads
+    while reads.confirmed:
+        read_index, queries = reads.confirmed[0]
+        # The session table is exact only for rounds from `final` on.
+        if core.upto.answered < max(read_index, core.log.sessions.final):
+            break
+        reads.confirmed.popleft()
+        for query in queries:
+            _answer_query(core, query)
     if reads:
         give_up_late(core, core.now)
 
 
-def _reply(core: CoreState, read: Read) -> None:
-    upto = max(read.upto, core.log.base.index)
-    reply = ReadReply(core.term, read.number, upto, core.log.round(upto).digest)
+def _send_reply(core: CoreState, read: Read) -> None:
+    index = max(read.upto, core.log.base.index)
+    reply = ReadReply(core.term, read.number, index, core.log.round(index).digest)
     if read.sender == core.me:
         on_reply(core, core.me, reply)
     else:
         core.out.replies.append((read.sender, reply))
 
 
-def _answer(core: CoreState, question: Question) -> None:
+def _answer_query(core: CoreState, query: Question) -> None:
+    """Answer a query, now that this node has caught up to its read index."""
     intake = core.intake
-    if not question.messages and question.session == LOG_END:
-        intake.answers.append(Standing(question.client, core.log.round(core.upto.answered).end))
-        return
-    if not question.messages:
-        intake.answers.append(Standing(question.client, core.log.sessions.last_in(question.session, core.upto.answered)))
-        return
-    intake.release(question.messages)
-    for message in intake.submit(question.messages, question.client, core.upto.answered, core.now):
-        intake.refuse_gap(message, question.client)
+    if query.messages:
+        # If there is still a gap before these messages, it is real.
+        intake.release(query.messages)
+        for message in intake.submit(query.messages, query.client, core.upto.answered, core.now):
+            intake.refuse_gap(message, query.client)
+    elif query.session == LOG_END:
+        end = core.log.round(core.upto.answered).end
+        intake.answers.ready.append(Standing(query.client, end))
+    else:
+        last_seq = core.log.sessions.last_in(query.session, core.upto.answered)
+        intake.answers.ready.append(Standing(query.client, last_seq))
 
 
 def give_up_late(core: CoreState, now: int) -> None:
-    """Give up questions that have waited too long, or all of them if there is no leader."""
+    """Refuse the queries that have timed out, or all queries if no leader is known. A batch expires with its oldest query."""
     reads = core.reads
-    late = now if core.role.leader is None else now - core.timing.ack_timeout
-    for questions in (reads.waiting, reads.under_way, *(questions for _, questions in reads.confirmed)):
-        if questions and questions[0].since <= late:
-            for question in questions:
-                _refuse(core.intake, question)
-            questions.clear()
+    cutoff = now if core.role.leader is None else now - core.timing.ack_timeout
+    confirmed = [queries for _, queries in reads.confirmed]
+    for queries in (reads.waiting, reads.under_way, *confirmed):
+        if queries and queries[0].since <= cutoff:
+            for query in queries:
+                _refuse_query(core.intake, query)
+            queries.clear()
 
 
-def _refuse(intake: Intake, question: Question) -> None:
-    if not question.messages:
-        intake.answers.append(Standing(question.client, None))
-    intake.release(question.messages)
-    intake.answers += [Refused(question.client, message.session, message.seq, "no_quorum") for message in question.messages]
+def _refuse_query(intake: Intake, query: Question) -> None:
+    if not query.messages:
+        intake.answers.ready.append(Standing(query.client, None))
+    intake.release(query.messages)
+    for message in query.messages:
+        intake.answers.ready.append(Refused(query.client, message.session, message.seq, "no_quorum"))

@@ -1,6 +1,8 @@
-"""Ballots and votes: how the leader proposes rounds and how the others check and confirm them (rules 8 to 18).
+"""Log replication: how the leader proposes rounds, and how followers check, store and confirm them (invariants 8 to 18).
 
-Raft's log replication (thesis section 3.5) with rounds as entries and digests in place of terms for matching.
+This follows sections 5.3 and 5.4.2 of the Raft paper. A `Ballot` is an AppendEntries request, and a `Vote` is its reply. There
+is one difference: logs are matched by the digest of a round instead of its term. The digest covers the previous round's digest,
+so equal digests mean equal logs.
 """
 
 from __future__ import annotations
@@ -18,12 +20,12 @@ from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Messa
 from node_runtime.protocol.round_codec import encode_member_round
 
 MAX_BALLOT_BYTES = 256 * 1024
-CROWD = 32  # sessions in one round
-CROWDED_WINDOWS = 4  # how many round windows the next round waits behind theirs
-MAX_IN_FLIGHT = 8 * 1024 * 1024  # bytes of rounds that a peer has not confirmed; what a link of 300 Mbit/s holds in 200 ms
-MAX_PROBE_BYTES = 4 * 1024
-LONGEST_WAIT = 2_000_000  # a process that was paused in the middle of an fsync tells nothing about the disk
-TIMED = 64  # the newest rounds, of which it is noted when each node voted
+MAX_PROBE_BYTES = 4 * 1024  # a probe carries rounds only up to this size, since it may be rejected
+MAX_IN_FLIGHT = 8 * 1024 * 1024  # unconfirmed bytes per peer: what a link of 300 Mbit/s carries in 200 ms
+CROWD = 32  # a round with this many sessions means that the cluster is busy
+CROWDED_WINDOWS = 4  # how many round windows the next round then waits
+LONGEST_WAIT = 2_000_000  # ticks; a longer fsync probably means that the process was paused, not that the disk is slow
+TIMED = 64  # vote times are recorded for at most this many rounds per vote
 
 _node_of = attrgetter("node")
 
@@ -32,38 +34,45 @@ _node_of = attrgetter("node")
 
 
 def start_leading(core: CoreState) -> None:
-    """Start a term as leader with a no-op round; no turn is granted before it is decided (rule 10)."""
-    log, now = core.log, core.now
+    """Become the leader, and propose a no-op round.
+
+    A leader may only decide rounds of its own term by counting votes. The no-op gives it such a round, and deciding it decides
+    all earlier ones. No turn is granted before that (invariant 10).
+    """
     core.role = Leader(
         leader=core.me,
-        noop=log.last.index + 1,
+        noop=core.log.last.index + 1,
         peers={},
-        heartbeat=now,
-        deadline=now + core.timing.election_max,
+        heartbeat=core.now,
+        deadline=core.now + core.timing.election_max,
     )
-    core.file = FileCare(sync_at=now + core.timing.sync_every)
+    core.file = FileCare(sync_at=core.now + core.timing.sync_every)
     meet_members(core, core.role)
     core.intake.forward_again(core.now)
     propose(core, [], frozenset())
 
 
 def meet_members(core: CoreState, leader: Leader) -> None:
-    """Follow the progress of exactly those that are members now."""
-    before, leader.peers = leader.peers, {}
-    for seat, journal, voter, _ in core.members:
-        if seat != core.me:
-            progress = before.get(seat)
-            if progress is None:
-                progress = PeerProgress(next=core.log.last.index + 1, heard=core.now, up=seat not in core.links.down)
-            progress.counts = voter
-            progress.journal = journal if journal != ANY_JOURNAL else progress.journal
-            leader.peers[seat] = progress
+    """Make `leader.peers` match the current members. Nodes that were members before keep their progress."""
+    old_peers = leader.peers
+    leader.peers = {}
+    for member in core.members:
+        node = member.seat
+        if node == core.me:
+            continue
+        progress = old_peers.get(node)
+        if progress is None:
+            progress = PeerProgress(next=core.log.last.index + 1, heard=core.now, up=node not in core.links.down)
+        progress.counts = member.voter
+        if member.journal != ANY_JOURNAL:
+            progress.journal = member.journal
+        leader.peers[node] = progress
 
 
 def propose(core: CoreState, messages: list[Message], participants: frozenset[NodeId]) -> None:
-    """Append a new round and have it written to the journal; `send_ballots` sends it.
+    """Append a new round to the leader's log and have it written to the journal. `send_ballots` sends it to the peers.
 
-    `participants` have messages in it, or in another round that is proposed with it.
+    `participants` are the nodes with messages in this round, or in one that is proposed together with it.
     """
     leader = core.role
     assert isinstance(leader, Leader)
@@ -85,116 +94,150 @@ def propose(core: CoreState, messages: list[Message], participants: frozenset[No
 
 
 def change_members(core: CoreState, leader: Leader) -> None:
-    """Propose a new list of members when it is time for one; it counts from here on (rule 77)."""
-    listed = members.next_list(core, leader)
-    if listed is None:
+    """Propose a new list of members if one is due. It takes effect at once, before it is decided (invariant 77)."""
+    new_members = members.next_list(core, leader)
+    if new_members is None:
         return
-    level = members.level_for(core, listed)
-    round_ = encode_member_round(core.log.last, core.term, listed, members.key_of_leaver(leader, listed), level)
+    level = members.level_for(core, new_members)
+    revoked_key = members.key_of_leaver(leader, new_members)
+    round_ = encode_member_round(core.log.last, core.term, new_members, revoked_key, level)
     if level:
         core.trace("level", level=level)
     core.log.append(round_)
     core.out.rounds.append(round_)
+
     change = leader.change
-    if change is not None and (change.address is None) != (change.seat in [member.seat for member in listed]):
-        leader.change = None
-    members.meet(core, listed)
-    before = leader.peers
+    if change is not None:
+        is_addition = change.address is not None
+        is_member = change.seat in [member.seat for member in new_members]
+        if is_addition == is_member:  # this list carries the change out
+            leader.change = None
+
+    members.meet(core, new_members)
+    old_peers = leader.peers
     meet_members(core, leader)
-    leader.leaving = {seat: progress for seat, progress in before.items() if seat not in leader.peers}
-    core.trace(
-        "members", round=round_.index, voters=list(core.nodes), learners=[each.seat for each in listed if not each.voter]
-    )
+    leader.leaving = {node: progress for node, progress in old_peers.items() if node not in leader.peers}
+    learners = [member.seat for member in new_members if not member.voter]
+    core.trace("members", round=round_.index, voters=list(core.nodes), learners=learners)
 
 
 def close_rounds(core: CoreState, leader: Leader) -> None:
-    """Propose the gathered messages once the round is full, complete or old enough.
+    """Propose the pending messages once the round is full, its time is up, or no more messages are expected.
 
-    They are one round; or one for each writer, all on one ballot, if the writers would alternate too often. While a crowd's
-    round is under way, the next one waits longer: the messages of many clients trickle in, and would make many small rounds.
+    If the writers would alternate too often, the messages become one round per writer, all sent in the same ballot.
     """
-    pool = leader.gathering
-    while pool.count:
+    pending = leader.gathering
+    while pending.count:
         if leader.opened is None:
             leader.opened = core.now
-        is_crowded = len(core.log.last.sessions.names) >= CROWD and core.upto.written < core.log.last.index
-        leader.closes = leader.opened + core.timing.round_window * (CROWDED_WINDOWS if is_crowded else 1)
-        is_due = core.now >= leader.closes or pool.count >= core.limits.round_messages
-        if not (is_due or (not is_crowded and _is_complete(core, leader))) or not may_propose(core):
+
+        # The messages of many clients trickle in, and would make many small rounds. So wait longer while a round with many
+        # sessions is in progress.
+        last = core.log.last
+        is_busy = len(last.sessions.names) >= CROWD and core.upto.written < last.index
+        windows = CROWDED_WINDOWS if is_busy else 1
+        leader.closes = leader.opened + windows * core.timing.round_window
+
+        is_ready = core.now >= leader.closes or pending.count >= core.limits.round_messages
+        if not is_ready and not is_busy:
+            is_ready = _has_all_expected_nodes(core, leader)
+        if not is_ready or not may_propose(core):
             return
-        messages = pool.take(core.limits.round_messages)
+
+        messages = pending.take(core.limits.round_messages)
         participants = frozenset(map(_node_of, messages))
-        for part in split(messages, core.limits.writer_turns) if core.policy is Policy.TURNS else [messages]:
-            propose(core, part, participants)
+        if core.policy is Policy.TURNS:
+            for part in split(messages, core.limits.writer_turns):
+                propose(core, part, participants)
+        else:
+            propose(core, messages, participants)
         leader.opened = None
 
 
-def _is_complete(core: CoreState, leader: Leader) -> bool:
-    """Whether all nodes that can be expected have messages here: those of the last decided round, whose clients get answers.
+def _has_all_expected_nodes(core: CoreState, leader: Leader) -> bool:
+    """Return True if every node from which a message is expected has one pending.
 
-    Nodes with messages in an undecided round are not waited for: their clients may be waiting for that round.
+    Messages are expected from the nodes of the last decided round, because their clients are being answered and will send more.
+    They are not expected from nodes with messages in an undecided round, because their clients may be waiting for that round.
     """
+    if not leader.participants:
+        return False
     expected = leader.participants
     for index in range(core.log.decided + 1, core.log.last.index + 1):
-        times = leader.ballots.get(index)
-        if times is not None:
-            expected = expected - times.nodes
-    return bool(leader.participants) and all(map(leader.gathering.nodes.get, expected))
+        proposal = leader.ballots.get(index)
+        if proposal is not None:
+            expected = expected - proposal.nodes
+    return all(map(leader.gathering.nodes.get, expected))
 
 
 def may_propose(core: CoreState) -> bool:
-    """Whether one more round may be in flight: undecided and unwritten rounds are both bounded (rule 17).
-
-    While the links to a majority are busy it would only queue there. If it waits here, it can still take new messages.
-    """
-    last, most, busy = core.log.last.index, core.limits.rounds_in_flight, core.links.busy
-    if last - core.log.decided >= most or last - core.upto.written >= 2 * most:
+    """Return True if the leader may propose another round. Undecided and unwritten rounds are limited (invariant 17)."""
+    limit = core.limits.rounds_in_flight
+    undecided = core.log.last.index - core.log.decided
+    unwritten = core.log.last.index - core.upto.written
+    if undecided >= limit or unwritten >= 2 * limit:
         return False
     if isinstance(core.role, Leader) and core.role.is_pausing:
         return False
-    return not busy or len(core.nodes) - len(busy.intersection(core.nodes)) >= majority(len(core.nodes))
+    if not core.links.busy:
+        return True
+    # Without a majority of free connections the round would only wait in their buffers. Here it can still take more messages.
+    voters = core.nodes
+    free_voters = [node for node in voters if node not in core.links.busy]
+    return len(free_voters) >= majority(len(voters))
 
 
 def send_ballots(core: CoreState, leader: Leader) -> None:
-    """Send each peer the rounds it lacks, and heartbeats when they are due or leadership has to be confirmed."""
+    """Send each peer the rounds that it lacks. Send heartbeats if they are due, or if leadership has to be confirmed."""
     leader.request += 1
-    is_due = core.now >= leader.heartbeat
-    if is_due:
+    is_heartbeat_due = core.now >= leader.heartbeat
+    if is_heartbeat_due:
         leader.heartbeat = core.now + core.timing.heartbeat
         leader.lately.append(core.log.decided)
-    if is_due or (leader.question > leader.under_way and leader.confirmed >= leader.under_way):  # one question at a time
+    # Only one confirmation is in flight at a time.
+    wants_confirmation = leader.question > leader.under_way
+    if is_heartbeat_due or (wants_confirmation and leader.confirmed >= leader.under_way):
         _send_heartbeats(core, leader)
         leader.under_way = leader.request
-    made: dict[tuple[int, int], Ballot] = {}
-    last = core.log.last.index
+
+    cache: dict[tuple[int, int], Ballot] = {}
     leader.has_more = False
     for peer, progress in leader.peers.items():
         if peer == leader.waits_for:
             continue
         if progress.next <= core.log.base.index:
-            if not is_due:
+            if not is_heartbeat_due:
                 continue
             _refer_to_checkpoint(core, leader, peer)
-        has_all = progress.next > last and not progress.probing
-        if (is_due or not has_all) and progress.up and peer not in core.links.busy:
-            if progress.next <= core.log.decided and _is_blocked(core, progress, check=is_due):
-                continue
-            progress.blocked_since = None
-            rounds = _next_rounds(core, progress, check=is_due)
-            if rounds is not None:
-                _send_ballot(core, leader, peer, rounds, made)
-                leader.has_more |= _can_send(core, progress)
+        has_sent_all = progress.next > core.log.last.index and not progress.probing
+        if has_sent_all and not is_heartbeat_due:
+            continue
+        if not progress.up or peer in core.links.busy:
+            continue
+        if progress.next <= core.log.decided and _check_blocked(core, progress, is_heartbeat_due):
+            continue
+        progress.blocked_since = None
+        rounds = _rounds_to_send(core, progress, is_heartbeat_due)
+        if rounds is not None:
+            _send_ballot(core, leader, peer, rounds, cache)
+            if _can_send(core, progress):
+                leader.has_more = True
 
 
-def _is_blocked(core: CoreState, progress: PeerProgress, *, check: bool) -> bool:
-    """Whether a peer has to wait until this journal is repaired (rule 102). A blocked peer is looked at with each heartbeat."""
+def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> bool:
+    """Return True if a peer needs a round that is damaged in this journal, and has to wait for the repair (invariant 102).
+
+    For a peer that is already blocked, the journal is read again only with each heartbeat.
+    """
     if core.log.is_in_memory(progress.next - 1):
         return False
-    if progress.blocked_since is not None and not check:
+    if progress.blocked_since is not None and not is_heartbeat_due:
         return True
-    is_due = check or _can_send(core, progress) or (progress.probing and not progress.asked)
+    needs_probe = progress.probing and not progress.asked
+    if not (is_heartbeat_due or _can_send(core, progress) or needs_probe):
+        return False
     indexes = (progress.next - 1, min(progress.next, core.log.last.index))
-    if not is_due or all(core.log.round_if_sound(index) is not None for index in indexes):
+    if all(core.log.round_if_sound(index) is not None for index in indexes):
         return False
     if progress.blocked_since is None:
         progress.blocked_since = core.now
@@ -202,275 +245,340 @@ def _is_blocked(core: CoreState, progress: PeerProgress, *, check: bool) -> bool
 
 
 def _refer_to_checkpoint(core: CoreState, leader: Leader, peer: NodeId) -> None:
-    """A peer may need rounds that are gone: tell it, and ask with each heartbeat whether it has the base by now."""
+    """Tell a peer that rounds it may need have been compacted, and probe whether it has the log's base by now."""
     base = core.log.base
     core.out.early.append((peer, Compacted(core.term, base.index, base.digest)))
     leader.peers[peer].start_over(base.index + 1, leader.request)
 
 
 def _send_heartbeats(core: CoreState, leader: Leader) -> None:
-    """Send all peers a heartbeat that overtakes any rounds in flight (rule 63).
+    """Send every peer an empty ballot, on the connection that does not carry rounds (invariant 63).
 
-    So it follows a round that the peer has confirmed, or the origin of the log where that round is no longer in memory.
+    It may overtake rounds in flight, so it refers to a round that the peer has already confirmed. If that round is no longer in
+    memory, it refers to the start of the log.
     """
-    made: dict[int, Ballot] = {}
+    cache: dict[int, Ballot] = {}
     for peer, progress in leader.peers.items():
         if peer == leader.waits_for:
             continue
         index = progress.match if core.log.is_in_memory(progress.match) else 0
-        if index not in made:
-            made[index] = _ballot(core, leader, core.log.round(index), ())
-        core.out.early.append((peer, made[index]))
+        if index not in cache:
+            cache[index] = _build_ballot(core, leader, core.log.round(index), ())
+        core.out.early.append((peer, cache[index]))
 
 
 def _can_send(core: CoreState, progress: PeerProgress) -> bool:
+    """Return True if the peer's position is known, it lacks rounds, and not too much is in flight to it."""
     return not progress.probing and progress.next <= core.log.last.index and progress.in_flight_bytes < MAX_IN_FLIGHT
 
 
-def _next_rounds(core: CoreState, progress: PeerProgress, *, check: bool) -> Sequence[Round] | None:
-    """What to send a peer now, or None.
-
-    An empty ballot asks: do you have everything up to here? It travels behind the rounds in flight, so a "no" means
-    that something was lost, not that it is late; nothing is sent again before that is known (rules 62 and 69).
-    """
+def _rounds_to_send(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> Sequence[Round] | None:
+    """Return the rounds for a peer's next ballot, which may be empty, or None if no ballot is to be sent."""
     if _can_send(core, progress):
         return core.log.batch_if_sound(progress.next, MAX_BALLOT_BYTES)
     if progress.probing and not progress.asked:
         rounds = core.log.batch_if_sound(progress.next, MAX_PROBE_BYTES)
-        return rounds if sum([len(round_.encoded) for round_ in rounds]) <= MAX_PROBE_BYTES else ()
-    return () if check and (progress.probing or progress.in_flight) else None
+        size = sum([len(round_.encoded) for round_ in rounds])
+        return rounds if size <= MAX_PROBE_BYTES else ()
+    if is_heartbeat_due and (progress.probing or progress.in_flight):
+        # An empty ballot asks whether everything has arrived. It travels behind the rounds in flight, so a rejection means
+        # that they are lost, not late. Nothing is sent again before that is known (invariants 62 and 69).
+        return ()
+    return None
 
 
 def _send_ballot(
-    core: CoreState, leader: Leader, peer: NodeId, rounds: Sequence[Round], made: dict[tuple[int, int], Ballot]
+    core: CoreState, leader: Leader, peer: NodeId, rounds: Sequence[Round], cache: dict[tuple[int, int], Ballot]
 ) -> None:
-    """Send rounds; peers that lack the same ones get the same ballot, so it is encoded once."""
+    """Send rounds to a peer. Peers that lack the same rounds get the same `Ballot` object, so that it is encoded only once."""
     progress = leader.peers[peer]
-    key = progress.next, len(rounds)
-    if key not in made:
-        made[key] = _ballot(core, leader, core.log.round(progress.next - 1), rounds)
-    core.out.bulk.append((peer, made[key]))
+    key = (progress.next, len(rounds))
+    if key not in cache:
+        cache[key] = _build_ballot(core, leader, core.log.round(progress.next - 1), rounds)
+    core.out.bulk.append((peer, cache[key]))
     progress.asked = True
     if rounds and not progress.probing:
-        progress.has_sent(rounds[-1].index, sum([len(round_.encoded) for round_ in rounds]))
+        size = sum([len(round_.encoded) for round_ in rounds])
+        progress.has_sent(rounds[-1].index, size)
 
 
-def _ballot(core: CoreState, leader: Leader, before: Round, rounds: Sequence[Round]) -> Ballot:
-    progress = core.log.decided, core.upto.written, core.upto.synced
-    return Ballot(core.term, leader.request, before.index, before.term, before.digest, *progress, tuple(rounds))
+def _build_ballot(core: CoreState, leader: Leader, previous: Round, rounds: Sequence[Round]) -> Ballot:
+    return Ballot(
+        core.term,
+        leader.request,
+        previous.index,
+        previous.term,
+        previous.digest,
+        core.log.decided,
+        core.upto.written,
+        core.upto.synced,
+        tuple(rounds),
+    )
 
 
 def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
-    """A vote for this leader's ballots; only those of its own term get here."""
+    """Handle a peer's reply to a ballot: advance its match index, or go back after a rejection.
+
+    The caller has checked that the vote belongs to the current term.
+    """
     leader = core.role
     if not isinstance(leader, Leader) or sender not in leader.peers or vote.index > core.log.last.index:
         return
     progress = leader.peers[sender]
     if progress.journal != vote.journal:
         if progress.journal != ANY_JOURNAL:
+            # The same node id with another journal is not the same voter (invariant 76).
             core.counters["votes_of_strangers"] += 1
             return
         progress.journal = vote.journal
     progress.heard = core.now
     progress.answered = max(progress.answered, vote.request)
-    if vote.request >= progress.valid_from:  # so the link works, whatever was said of it
+    if vote.request >= progress.valid_from:
+        # The connection works, whatever the driver has reported.
         progress.up = True
         core.links.down.discard(sender)
+
     if vote.reason is not No.YES:
-        if vote.request < progress.valid_from:
-            return
-        if _has_lost_rounds(progress, vote):
-            core.counters["rollbacks"] += 1
-            core.trace("rolled_back", peer=sender, confirmed=progress.match)
-            progress.match = 0
-        progress.start_over(max(progress.match + 1, min(progress.next - 1, vote.index + 1)), leader.request + 1)
-        core.counters["votes_no"] += 1
+        _on_rejection(core, leader, sender, vote)
         return
-    before = progress.match
+    old_match = progress.match
     progress.confirm(vote.index)
-    if progress.match > before:
-        _note_times(core, leader, sender, before + 1, progress.match)
+    if progress.match > old_match:
+        _record_vote_times(core, leader, sender, old_match + 1, progress.match)
         if progress.match > core.log.decided:
             advance_decided(core, leader)
 
 
-def _has_lost_rounds(progress: PeerProgress, vote: Vote) -> bool:
-    """Whether a rejection proves that a peer lacks rounds that it has confirmed, as after a restore from a snapshot (rule 100).
+def _on_rejection(core: CoreState, leader: Leader, sender: NodeId, vote: Vote) -> None:
+    """Probe the peer at the round that it suggests, unless the rejection is stale."""
+    progress = leader.peers[sender]
+    if vote.request < progress.valid_from:
+        return
+    if _has_lost_rounds(progress, vote):
+        core.counters["rollbacks"] += 1
+        core.trace("rolled_back", peer=sender, confirmed=progress.match)
+        progress.match = 0
+    # Go back by at least one round, but never into the rounds that the peer has confirmed.
+    next_index = min(progress.next - 1, vote.index + 1)
+    next_index = max(next_index, progress.match + 1)
+    progress.start_over(next_index, leader.request + 1)
+    core.counters["votes_no"] += 1
 
-    A rejection may be older than a confirmation that overtook it. But while the peer is probed at its match index, no ballot
-    since `valid_from` has asked about a later round.
+
+def _has_lost_rounds(progress: PeerProgress, vote: Vote) -> bool:
+    """Return True if a rejection proves that the peer has lost rounds that it had confirmed (invariant 100).
+
+    That happens when its disk is restored from a snapshot. In general a rejection proves nothing, because a newer confirmation
+    may have overtaken it. But while the peer is probed at its match index, no current ballot asks about a later round.
     """
     is_probed_at_match = progress.probing and 0 < progress.match == progress.next - 1
     return is_probed_at_match and vote.reason in (No.GAP, No.CONFLICT) and vote.index < progress.match
 
 
 def on_persisted(core: CoreState, persisted: Persisted) -> None:
-    """The own journal holds everything up to a round: now the own copy counts (rule 8).
-
-    The disk's time counts twice for patience: this node heard nobody meanwhile, and others need as long for the same (rule 66).
-    """
+    """Record that rounds are fsynced in this node's journal. Only now does the leader's own vote count (invariant 8)."""
+    # Extend the timeouts by twice the time that the disk took: this node heard nobody in the meantime, and the others probably
+    # need as long for their own fsync (invariant 66).
     core.election.slack = 2 * min(persisted.waited, LONGEST_WAIT)
+
     index = persisted.index
-    if not core.log.base.index <= index <= core.log.last.index or core.log.round(index).term != persisted.term:
+    if not core.log.base.index <= index <= core.log.last.index:
         return
+    if core.log.round(index).term != persisted.term:
+        return  # the round has been replaced since it was handed to the journal (invariant 15)
     core.upto.persisted = max(core.upto.persisted, index)
     if core.recovering:
-        _restore(core, index)
+        _maybe_end_recovery(core, index)
     if isinstance(core.role, Leader):
-        _note_times(core, core.role, core.me, core.role.noop, index)
+        _record_vote_times(core, core.role, core.me, core.role.noop, index)
         advance_decided(core, core.role)
 
 
 def advance_decided(core: CoreState, leader: Leader) -> None:
-    """Decide what a majority holds, counting only rounds of the own term (rules 9 and 18)."""
-    index = reached_by_majority([core.upto.persisted, *[peer.match for peer in leader.peers.values() if peer.counts]])
+    """Advance the commit index, `Log.decided`, to the highest round that a majority of the voters has on disk.
+
+    That round must belong to the leader's own term. A round of an earlier term can still be overwritten even if a majority has
+    it, so it is only decided along with a later one (invariant 9; figure 8 of the Raft paper).
+    """
+    matches = [peer.match for peer in leader.peers.values() if peer.counts]
+    index = reached_by_majority([core.upto.persisted, *matches])
     if index <= core.log.decided or index < leader.noop:
         return
-    first = core.log.decided + 1
+    newly_decided = range(core.log.decided + 1, index + 1)
     core.log.decide(index)
-    for number in range(first, index + 1):
-        round_ = core.log.round(number)
-        times = leader.ballots.get(round_.index)
-        if times is not None and round_.size:
-            leader.participants = times.nodes
-            times.counted = len(times.votes)
+    for round_ in map(core.log.round, newly_decided):
+        proposal = leader.ballots.get(round_.index)
+        if proposal is not None and round_.size:
+            leader.participants = proposal.nodes
+            proposal.counted = len(proposal.votes)
             core.trace(
                 "decided",
                 round=round_.index,
                 digest=round_.digest.hex()[:16],
-                votes=dict(times.votes),
-                quorum_us=core.now - times.started,
+                votes=dict(proposal.votes),
+                quorum_us=core.now - proposal.started,
             )
 
 
 def check_quorum(core: CoreState, leader: Leader) -> bool:
-    """Rule 30: whether a majority was heard within an election timeout; to be asked at `leader.deadline`."""
+    """Return True if a majority has answered within an election timeout, and schedule the next check.
+
+    A leader for which this fails steps down (invariant 30; thesis section 6.2).
+    """
     leader.deadline = core.now + core.timing.election_min
     return members.is_heard(core, leader, core.nodes)
 
 
 def on_link(core: CoreState, changed: LinkChanged) -> None:
-    """Anything sent on the old connection may be lost: start again from what the peer has confirmed.
-
-    A peer that has confirmed nothing in this term is probed, as after an election. Sending it the log from
-    round 1 would keep a node that was away for a moment busy with rounds it already has.
-    """
-    peer, up = changed.peer, changed.up
-    (core.links.down.discard if up else core.links.down.add)(peer)
+    """Handle a connection that has come up or gone down. Anything sent on the old connection may have been lost."""
+    peer = changed.peer
     core.links.busy.discard(peer)
-    core.links.levels[peer] = changed.level if up else 0
-    leader = core.role
-    if isinstance(leader, Leader) and peer in leader.peers:
-        progress = leader.peers[peer]
-        progress.up = up
-        progress.start_over((progress.match or core.log.last.index) + 1, leader.request + 1)
-    elif up and core.role.leader == peer:
+    if changed.up:
+        core.links.down.discard(peer)
+        core.links.levels[peer] = changed.level
+    else:
+        core.links.down.add(peer)
+        core.links.levels[peer] = 0
+
+    role = core.role
+    if isinstance(role, Leader) and peer in role.peers:
+        progress = role.peers[peer]
+        progress.up = changed.up
+        # Continue from what the peer has confirmed. If that is nothing in this term, probe from the end of the log, as after an
+        # election. Starting at round 1 would keep a node that was briefly away busy with rounds that it already has.
+        probe_index = progress.match or core.log.last.index
+        progress.start_over(probe_index + 1, role.request + 1)
+    elif changed.up and role.leader == peer:
         core.intake.forward_again(core.now)
 
 
-def _note_times(core: CoreState, leader: Leader, node: NodeId, first: int, last: int) -> None:
+def _record_vote_times(core: CoreState, leader: Leader, node: NodeId, first: int, last: int) -> None:
+    """Record how long a node took to vote for the rounds `first` to `last`, for the vote log."""
     for index in range(max(first, last - TIMED, core.upto.written), last + 1):
-        times = leader.ballots.get(index)
-        if times is not None:
-            times.votes.setdefault(str(node), core.now - times.started)
+        proposal = leader.ballots.get(index)
+        if proposal is not None:
+            proposal.votes.setdefault(str(node), core.now - proposal.started)
 
 
 # --- the follower's side ---
 
 
 def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
-    """Check a ballot of the current leader, append its rounds, and return the vote to send once they are durable."""
+    """Check a ballot of the current leader, append its rounds, and return the vote to send once they are on disk.
+
+    This is the receiver of AppendEntries; the numbers are those of figure 2 of the Raft paper. The caller has checked the term.
+    """
     log = core.log
+    journal = core.seat.journal
     if ballot.decided > core.progress.leader_decided:
         core.progress.leader_decided = ballot.decided
     if ballot.prev_index < log.base.index and (ballot.prev_index or ballot.rounds):
-        ballot = _from_base(ballot, log.base)
+        ballot = _without_compacted_rounds(ballot, log.base)
     if ballot.prev_index < log.decided and not _can_compare(core, ballot):
-        return Vote(core.term, ballot.request, 0, No.YES, core.seat.journal)  # it confirms nothing, but this node is heard
+        # Confirm nothing, but let the leader know that this node is alive.
+        return Vote(core.term, ballot.request, 0, No.YES, journal)
+
+    # 2. Reject the ballot unless the log has the round that precedes it.
     if ballot.prev_index > log.last.index:
-        return Vote(core.term, ballot.request, log.last.index, No.GAP, core.seat.journal)
+        return Vote(core.term, ballot.request, log.last.index, No.GAP, journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
-        assert ballot.prev_index > log.decided, f"decided round {ballot.prev_index} conflicts with the leader's (rule 12)"
-        return Vote(core.term, ballot.request, _before_term(core, ballot.prev_index), No.CONFLICT, core.seat.journal)
+        assert ballot.prev_index > log.decided, f"decided round {ballot.prev_index} conflicts with the leader's (invariant 12)"
+        retry_index = _last_round_before_term(core, ballot.prev_index)
+        return Vote(core.term, ballot.request, retry_index, No.CONFLICT, journal)
+
+    # 3. and 4. Delete conflicting rounds, and append the new ones.
     confirmed = ballot.prev_index
     reason = No.YES
-    taken: list[Round] = []
+    appended: list[Round] = []
     for round_ in ballot.rounds:
-        reason = _take(core, round_, taken)
+        reason = _accept_round(core, round_, appended)
         if reason is not No.YES:
             break
         confirmed = round_.index
+
+    # 5. Advance the commit index, but only over rounds that this ballot has shown to match the leader's (invariant 13).
     decided = min(ballot.decided, confirmed)
     if decided > log.decided:
         log.decide(decided)
+
     if ballot.written > core.upto.written:
-        core.upto.written, core.seen_written = ballot.written, True
+        core.upto.written = ballot.written
+        core.seen_written = True
     if not core.has_copy:
         core.upto.synced = min(ballot.synced, log.decided)
-    if taken:
-        _trace_vote(core, taken)
+    if appended:
+        _trace_vote(core, appended)
     if core.recovering and confirmed <= core.upto.persisted:
-        _restore(core, confirmed)
-    if core.recovering:  # the leader may count on its vote once it confirms a round of this term
+        _maybe_end_recovery(core, confirmed)
+    if core.recovering:
+        # Once this node confirms a round of this term, the leader assumes that it can vote in elections again.
         confirmed = min(confirmed, core.upto.persisted)
     if reason is not No.YES:
         core.trace("vote", first=confirmed + 1, round=confirmed + 1, digest="", ok=False, reason=reason.name.lower())
-    return Vote(core.term, ballot.request, confirmed, reason, core.seat.journal)
+    return Vote(core.term, ballot.request, confirmed, reason, journal)
 
 
 def _can_compare(core: CoreState, ballot: Ballot) -> bool:
-    """Whether the journal can still read the old rounds that a ballot repeats."""
+    """Return False if a ballot repeats old rounds that are damaged in this node's journal."""
     if core.log.is_in_memory(ballot.prev_index):
         return True
     last = min(ballot.prev_index + len(ballot.rounds), core.log.last.index)
     return all(core.log.round_if_sound(index) is not None for index in range(ballot.prev_index, last + 1))
 
 
-def _from_base(ballot: Ballot, base: Round) -> Ballot:
-    """A ballot without what this node has forgotten. That is decided, so the leader has the same (rule 12)."""
+def _without_compacted_rounds(ballot: Ballot, base: Round) -> Ballot:
+    """Return the ballot without the rounds up to `base`. Those are decided, so they match the leader's (invariant 12)."""
     rounds = tuple([round_ for round_ in ballot.rounds if round_.index > base.index])
     return replace(ballot, prev_index=base.index, prev_term=base.term, prev_digest=base.digest, rounds=rounds)
 
 
-def _take(core: CoreState, round_: Round, taken: list[Round]) -> No:
-    """One round of a ballot: known already, in conflict, or new."""
+def _accept_round(core: CoreState, round_: Round, appended: list[Round]) -> No:
+    """Make sure that the log contains one round of a ballot. Return `VoteResult.YES`, or the reason to reject it.
+
+    If the round is new to the log, it is also added to `appended`.
+    """
     log = core.log
     if round_.index <= log.last.index:
+        # Truncate only at a real conflict. A delayed or duplicated ballot must not remove later rounds (invariant 11).
         if log.round(round_.index).digest == round_.digest:
             return No.YES
-        log.cut_after(round_.index - 1)  # rule 11: only from the first conflict on; asserts rule 12
+        log.cut_after(round_.index - 1)
         core.upto.persisted = min(core.upto.persisted, round_.index - 1)
-        core.out.rounds[:] = [owed for owed in core.out.rounds if owed.index < round_.index]
+        core.out.rounds[:] = [unsaved for unsaved in core.out.rounds if unsaved.index < round_.index]
     reason = check_round(round_, log.last, log.sessions)
     if round_.members and reason is No.YES:
         reason = members.on_list(core, round_.members)
     if reason is No.YES:
         log.append(round_)
         core.out.rounds.append(round_)
-        taken.append(round_)
+        appended.append(round_)
     return reason
 
 
-def _trace_vote(core: CoreState, taken: list[Round]) -> None:
-    logged = [round_ for round_ in taken if round_.size]  # no-ops never are
-    if logged:
-        last = logged[-1]
-        core.trace("vote", first=taken[0].index, round=last.index, digest=last.digest.hex()[:16], ok=True, reason="yes")
+def _trace_vote(core: CoreState, appended: list[Round]) -> None:
+    """Add a vote to the vote log, unless none of its rounds has messages."""
+    with_messages = [round_ for round_ in appended if round_.size]
+    if with_messages:
+        last = with_messages[-1]
+        core.trace("vote", first=appended[0].index, round=last.index, digest=last.digest.hex()[:16], ok=True, reason="yes")
 
 
-def _before_term(core: CoreState, index: int) -> int:
-    """A round before the whole term that stands at `index`: one step back a term, not a round."""
+def _last_round_before_term(core: CoreState, index: int) -> int:
+    """Return the last round before the term of round `index`, or the last decided round if that is later.
+
+    This lets the leader skip a whole conflicting term with one rejection (end of section 5.3 of the Raft paper).
+    """
     term = core.log.round(index).term
     while index > core.log.decided + 1 and core.log.round(index - 1).term == term:
         index -= 1
     return index - 1
 
 
-def _restore(core: CoreState, index: int) -> None:
-    """Rule 21: end recovery once the journal holds a leader's log up to a round of the leader's own term.
+def _maybe_end_recovery(core: CoreState, index: int) -> None:
+    """End recovery if round `index`, which is on disk and matches the leader's log, belongs to the leader's own term.
 
-    The leader was elected without this node, in a higher term than any in which this node voted before the damage. So no
-    decided round is missing.
+    The leader was elected without this node, in a higher term than any in which this node voted before the damage. So the log
+    now has every decided round (invariant 21).
     """
     if index and core.log.round(index).term == core.term:
         core.recovering = False

@@ -1,7 +1,9 @@
-"""Rounds: how they are gathered, sorted and checked, and which nodes write them.
+"""Rounds: how the leader collects and sorts messages, how a follower checks a round, and how a round is divided into turns.
 
-A round is sorted by (time, node, session, seq). Sorting never breaks a session: a message that would stand before
-its session's previous one waits for the next round.
+A round is one entry of the Raft log. Its messages are sorted by (time, node, session, seq). Sorting never reorders the
+messages of a session: a message that would sort before its predecessor waits for the next round.
+
+These functions see every message, so they use `map` and `itertools`, which loop in C, instead of `for`.
 """
 
 from __future__ import annotations
@@ -21,39 +23,45 @@ from node_runtime.protocol.round_codec import encode_round
 
 MAX_ROUND_BYTES = 1024 * 1024
 MOST_GATHERED = 2 * GATHERED
-MAX_BLOCK = MAX_MESSAGE + 256
+MAX_BLOCK = MAX_MESSAGE + 256  # the longest text, plus the rest of its two lines in the file
 
-_node_of, _session_of, _seq_of, _block_of = map(attrgetter, ("node", "session", "seq", "block"))
+_node_of = attrgetter("node")
+_session_of = attrgetter("session")
+_seq_of = attrgetter("seq")
+_block_of = attrgetter("block")
 
 
 class Gathering:
-    """The leader's pool: messages of all nodes that are not yet in a round, each session in its order."""
+    """The messages that the leader has received from all nodes and not yet proposed, in one queue per session."""
 
     def __init__(self) -> None:
         self._queues: dict[str, list[Message]] = {}
-        self.nodes: defaultdict[NodeId, int] = defaultdict(int)  # how many messages of each
+        self.nodes: defaultdict[NodeId, int] = defaultdict(int)  # the number of pending messages of each node
         self.count = 0
         self.bytes = 0
 
     def offer(self, messages: Iterable[Message], sessions: SessionTable) -> int:
-        """Take what continues its session; drop doubles and what comes after a gap (it is sent again, rule 36).
+        """Add the messages that continue their session, and return how many were added.
 
-        Returns how many were taken: none while there are too many, which only nodes of older versions send.
+        Duplicates are dropped. So are messages after a gap, because sequence numbers have no gaps (invariant 36); their node
+        forwards them again. Nothing is added while the byte limit is exceeded, which only nodes of older versions can cause.
         """
         if self.bytes > MOST_GATHERED:
             return 0
-        before = self.count
+        count_before = self.count
         for session, group in groupby(messages, _session_of):
-            run, queue = list(group), self._queues.get(session)
-            last = queue[-1].seq if queue else sessions.last(session)
-            if queue is None and len(run) == 1 and run[0].seq == last + 1:  # the short way for a session's only message
+            run = list(group)
+            queue = self._queues.get(session)
+            last_seq = queue[-1].seq if queue else sessions.last(session)
+            if queue is None and len(run) == 1 and run[0].seq == last_seq + 1:
+                # Fast path: this is the only pending message of its session.
                 self._queues[session] = run
                 self.nodes[run[0].node] += 1
                 self.count += 1
                 self.bytes += len(run[0].block)
                 continue
-            if not are_numbered(run, last + 1):
-                run = _continuing(run, last + 1)
+            if not are_numbered(run, last_seq + 1):
+                run = _select_consecutive(run, last_seq + 1)
             if not run:
                 continue
             self._queues.setdefault(session, []).extend(run)
@@ -62,87 +70,109 @@ class Gathering:
                 self.nodes[node] += nodes.count(node)
             self.count += len(run)
             self.bytes += sum(map(len, map(_block_of, run)))
-        return self.count - before
+        return self.count - count_before
 
-    def take(self, most: int) -> list[Message]:
-        """Remove and return the sorted messages of the next round, at most `most` and `MAX_ROUND_BYTES`.
+    def take(self, limit: int) -> list[Message]:
+        """Remove and return the sorted messages of the next round: at most `limit` messages and `MAX_ROUND_BYTES`.
 
-        Sessions take turns (rule 67): each gets an equal share, and then what others left over. Whoever had a turn goes to the
-        end of the line, so those that this round has no room for come first in the next one.
+        Sessions are served round-robin, so that none starves (invariant 67). In a first pass each gets an equal share; a second
+        pass hands out what is left. A session that was served moves to the end, so those that did not fit come first next time.
         """
-        if len(self._queues) == self.count <= most and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
+        has_one_per_session = len(self._queues) == self.count
+        if has_one_per_session and self.count <= limit and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
             return self._take_all()
         messages: list[Message] = []
-        newest: dict[str, Message] = {}
-        room = MAX_ROUND_BYTES
-        for is_shared in (True, False):
-            line = list(self._queues)
-            for place, session in enumerate(line):
-                if len(messages) == most or room < MAX_BLOCK:
+        last_taken: dict[str, Message] = {}  # by session
+        free_bytes = MAX_ROUND_BYTES
+        for is_first_pass in (True, False):
+            sessions = list(self._queues)
+            for position, session in enumerate(sessions):
+                if len(messages) == limit or free_bytes < MAX_BLOCK:
                     break
-                parts = len(line) - place if is_shared else 1
-                run = self._pull(session, newest.get(session), max(1, (most - len(messages)) // parts), room // parts)
+                shares = len(sessions) - position if is_first_pass else 1
+                max_count = max(1, (limit - len(messages)) // shares)
+                run = self._take_from_session(session, last_taken.get(session), max_count, free_bytes // shares)
                 if run:
-                    newest[session] = run[-1]
+                    last_taken[session] = run[-1]
                     messages += run
-                    room -= sum(map(len, map(_block_of, run)))
+                    free_bytes -= sum(map(len, map(_block_of, run)))
         nodes = list(map(_node_of, messages))
         for node in set(nodes):
             self.nodes[node] -= nodes.count(node)
         self.count -= len(messages)
-        self.bytes -= MAX_ROUND_BYTES - room
+        self.bytes -= MAX_ROUND_BYTES - free_bytes
         messages.sort()
         return messages
 
     def _take_all(self) -> list[Message]:
-        """Each session has one message, and all fit into a round: there is nothing to share out."""
+        """Remove and return all messages, sorted. This is the fast path for when each session has one message and all fit."""
         messages = sorted(map(list.pop, self._queues.values()))
         self._queues.clear()
         self.nodes.update(dict.fromkeys(self.nodes, 0))
         self.count = self.bytes = 0
         return messages
 
-    def _pull(self, session: str, after: Message | None, most: int, size: int) -> list[Message]:
-        """Take the next messages of a session, `most` of them and `size` bytes, or one that is longer.
+    def _take_from_session(self, session: str, previous: Message | None, max_count: int, max_bytes: int) -> list[Message]:
+        """Remove and return the next messages of a session: at most `max_count` messages and `max_bytes`.
 
-        Sorting must leave them in their order, behind the one that the round has already.
+        The first message is taken even if it alone exceeds `max_bytes`. `previous` is the session's last message in the round
+        so far. The result ends before the first message that would sort before its predecessor.
         """
         queue = self._queues.pop(session)
-        run = queue[:most]
-        keys = run if after is None else [after, *run]
-        if not _ascends(keys):
-            run = run[: next(at for at in range(1, len(keys)) if keys[at] < keys[at - 1]) - (after is not None)]
-        ends = list(accumulate(map(len, map(_block_of, run))))
-        if ends and ends[-1] > size:
-            del run[max(1, bisect_right(ends, size)) :]
+        run = queue[:max_count]
+
+        # A client's clock may step back. Sorting would then reorder its messages, so the rest waits for the next round.
+        if previous is not None and run[0] < previous:
+            run = []
+        elif not _is_ascending(run):
+            in_order = 1
+            while run[in_order - 1] <= run[in_order]:
+                in_order += 1
+            del run[in_order:]
+
+        total_bytes = list(accumulate(map(len, map(_block_of, run))))  # of the first message, the first two, and so on
+        if total_bytes and total_bytes[-1] > max_bytes:
+            fitting = bisect_right(total_bytes, max_bytes)
+            del run[max(1, fitting) :]
+
         del queue[: len(run)]
         if queue:
+            # Inserting it again moves the session to the end of the round-robin order.
             self._queues[session] = queue
         return run
 
 
 def split(messages: list[Message], writer_turns: int) -> list[list[Message]]:
-    """Split the sorted messages of a round in which the writers would have more than `writer_turns` turns each, on average.
+    """Divide sorted messages into rounds, and return the messages of each.
 
-    Each writer gets a round of its own then, and so a single turn. A session stays whole, even if its messages came through
-    several nodes; so the rounds may follow one another in any order (rule 36).
+    They stay one round unless the writers would have more than `writer_turns` turns each, on average. In that case each writer
+    gets a round of its own, and so a single turn. All messages of a session go into the same round, even if they came through
+    several nodes. That way the rounds can be proposed in any order without a gap in a session (invariant 36).
     """
-    turns = [node for node, _ in groupby(map(_node_of, messages))]
-    if len(turns) <= writer_turns * len(set(turns)):
+    writer_of_turn = [node for node, _ in groupby(map(_node_of, messages))]
+    writer_count = len(set(writer_of_turn))
+    if len(writer_of_turn) <= writer_turns * writer_count:
         return [messages]
+
+    # A session belongs to the node of its first message. In a dict the last value wins, so fill it backwards.
     sessions = list(map(_session_of, messages))
-    writer_of = dict(zip(reversed(sessions), map(_node_of, reversed(messages)), strict=True))  # the first message decides
-    writers = list(map(writer_of.__getitem__, sessions))
-    return [list(compress(messages, map(writer.__eq__, writers))) for writer in dict.fromkeys(writers)]
+    writer_of_session = dict(zip(reversed(sessions), map(_node_of, reversed(messages)), strict=True))
+    writer_of_message = list(map(writer_of_session.__getitem__, sessions))
+
+    rounds: list[list[Message]] = []
+    for writer in dict.fromkeys(writer_of_message):  # each writer once, in order of appearance
+        is_from_writer = map(writer.__eq__, writer_of_message)
+        rounds.append(list(compress(messages, is_from_writer)))
+    return rounds
 
 
 def are_numbered(messages: Sequence[Message], first: int) -> bool:
-    """Whether these have the numbers first, first + 1, …"""
+    """Return True if the messages have the sequence numbers `first`, `first + 1`, and so on."""
     return list(map(_seq_of, messages)) == list(range(first, first + len(messages)))
 
 
-def _continuing(run: list[Message], seq: int) -> list[Message]:
-    """Those of a session's messages that have the numbers seq, seq + 1, …"""
+def _select_consecutive(run: list[Message], seq: int) -> list[Message]:
+    """Return the messages with the sequence numbers `seq`, `seq + 1`, and so on, skipping all others."""
     taken: list[Message] = []
     for message in run:
         if message.seq == seq + len(taken):
@@ -151,12 +181,12 @@ def _continuing(run: list[Message], seq: int) -> list[Message]:
 
 
 def build_round(last: Round, term: int, policy: Policy, messages: list[Message]) -> Round:
-    """The round that follows `last`; without messages it is a no-op (rule 10)."""
+    """Build the round that follows `last`. Without messages it is the no-op with which a leader starts its term."""
     return encode_round(last.index + 1, term, last.digest, policy, last.end, messages)
 
 
 def check_round(round_: Round, last: Round, sessions: SessionTable) -> No:
-    """Check a round before voting for it; `No.YES` if it is valid."""
+    """Check that a round is a valid successor of `last`. Return `VoteResult.YES`, or the reason to reject it."""
     if round_.index != last.index + 1:
         return No.GAP
     if round_.parent != last.digest or round_.term < last.term:
@@ -171,49 +201,52 @@ def check_round(round_: Round, last: Round, sessions: SessionTable) -> No:
 
 
 def is_sorted(round_: Round) -> bool:
-    """Whether the messages ascend by (time, node, session, seq), the total order of a round (rule 50)."""
+    """Return True if the messages ascend by (time, node, session, seq), the total order of a round (invariant 50)."""
     times = round_.times
-    if not _ascends(times):
+    if not _is_ascending(times):
         return False
     if len(set(times)) == len(times):
         return True
-    names = round_.sessions.names  # the numbers of a session ascend by the encoding itself
-    return _ascends(list(zip(times, round_.nodes, map(names.__getitem__, round_.session_of), strict=True)))
+    # Some times are equal. There is no need to compare seq: the encoding can only express ascending numbers.
+    sessions = map(round_.sessions.names.__getitem__, round_.session_of)
+    return _is_ascending(list(zip(times, round_.nodes, sessions, strict=True)))
 
 
-def _ascends(keys: Sequence[Any]) -> bool:
+def _is_ascending(keys: Sequence[Any]) -> bool:
+    """Return True if no key is less than the one before it."""
     return all(map(le, keys, islice(keys, 1, None)))
 
 
 def turns_of(round_: Round) -> tuple[Turn, ...]:
-    """The turns of a round, computed from the round alone, so that every node knows them.
+    """Return the turns of a round. They depend on the round alone, so every node computes the same ones.
 
-    `Policy.TURNS`: a turn is a run of neighbouring messages of one node. `Policy.WINNER`: the node with the
-    earliest message writes all. The last turn writes the separator too.
+    With `Policy.TURNS`, a turn is a run of adjacent messages of one node. With `Policy.WINNER`, the node with the earliest
+    message writes the whole round. The last turn includes the separator.
     """
     if not round_.size:
         return ()
     if round_.policy is Policy.WINNER:
         return (Turn(0, round_.nodes[0], 0, round_.count, round_.offset, round_.end),)
-    ends = list(accumulate(round_.lengths, initial=round_.offset))
-    ends[-1] = round_.end
+    offsets = list(accumulate(round_.lengths, initial=round_.offset))  # where each message starts in the file
+    offsets[-1] = round_.end
     turns: list[Turn] = []
     first = 0
     for number, (writer, run) in enumerate(groupby(round_.nodes)):
-        last = first + len(list(run))
-        turns.append(new_turn((number, writer, first, last, ends[first], ends[last])))
-        first = last
+        stop = first + len(list(run))
+        turns.append(new_turn((number, writer, first, stop, offsets[first], offsets[stop])))
+        first = stop
     return tuple(turns)
 
 
 def turn_bytes(round_: Round, start: int, end: int) -> bytes:
-    """The bytes of a round from `start` to `end` in the shared file, where one turn starts and one ends."""
-    moved = round_.body - round_.offset
-    data = round_.encoded[start + moved : end + moved]
+    """Return the bytes of a round between the file offsets `start` and `end`, which must be boundaries of turns."""
+    shift = round_.body - round_.offset  # from an offset in the file to a position in `encoded`
+    data = round_.encoded[start + shift : end + shift]
     return data + SEPARATOR if end == round_.end else data
 
 
 def summary(round_: Round) -> dict[str, list[int]]:
-    """Messages per node with their earliest time, for the vote log: {node: [count, earliest time]}."""
+    """Return {node: [number of messages, earliest time]}, for the vote log."""
+    # Times ascend, and in a dict the last value wins, so fill it backwards.
     earliest = dict(zip(reversed(round_.nodes), reversed(round_.times), strict=True))
     return {str(node): [round_.nodes.count(node), earliest[node]] for node in sorted(earliest)}

@@ -1,9 +1,13 @@
-"""Finds messages in the log that clients repeat: where they stand, and whether it is the same message that stands there.
+"""Finds messages in the log that a client has sent again, to tell it their position and whether the text is the same.
 
-The session table names the round of a message, or a later one if it is old. From there, the log is searched backwards, segment
-by segment. What a segment holds is remembered, so that nobody reads it in vain twice; and whatever is read is looked at for all
-searches. The one that has waited longest decides where to read, so each of them ends. One that reaches the base of a compacted
-log goes on in the file (`checkpoints/lookup`).
+The session table gives the round of a recent message, so most searches read one round. For an old message it may give a later
+round. The log is then scanned backwards from there, in segments of `SEGMENT` rounds:
+
+- A summary of each scanned segment is cached, so that later searches can skip it.
+- Each round that is read is checked for all running searches.
+- The oldest search chooses the segment to read, so every search ends.
+
+A search that reaches the base of a compacted log continues in the file (`checkpoints/lookup`).
 """
 
 from __future__ import annotations
@@ -13,7 +17,7 @@ from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, chain
-from typing import Any
+from typing import Any, NamedTuple
 
 from node_runtime.core.log import Log
 from node_runtime.protocol.blocks import is_same
@@ -21,244 +25,284 @@ from node_runtime.protocol.budget import INDEX, SEARCHED, size_of
 from node_runtime.protocol.messages import Message, Round, Row
 
 SEGMENT = 256  # rounds
-PAUSE = 10_000  # ticks from the beginning of one step that searches to the next one, so that others get their turn
+PAUSE = 10_000  # ticks between two steps that search, so that other work is not delayed
 NEVER = 1 << 62
-_BUDGET = 256 * 1024  # what a step may cost, about in bytes
-_READ = 64 * 1024  # bytes that are read from the journal at a time
-_LEAST_READ = 32 * 1024  # what reading costs at least
-_OPENED = 8
-_LOOK = 1024  # what it costs to look at a round, or at what is remembered of a segment
+_READ_BYTES = 64 * 1024  # how much is read from the journal at a time
+_CACHED_ROUNDS = 8
+
+# The work of a step is limited. Costs are measured roughly in bytes read.
+_BUDGET = 256 * 1024
+_LEAST_READ = 32 * 1024  # the minimum cost of reading from the journal
+_LOOKUP_COST = 1024  # the cost of checking a round, or the summary of a segment
 
 
-class _Opened:
-    """A round whose messages are looked up."""
+class _RoundIndex:
+    """Looks up the messages of one round by session and sequence number."""
 
     def __init__(self, round_: Round) -> None:
         self.index = round_.index
         self._round = round_
-        self._ends = list(accumulate(round_.lengths, initial=round_.offset))
-        self._spans = {
-            session: (number, first, first + count) for number, (session, first, count) in enumerate(round_.sessions)
-        }
+        self._offsets = list(accumulate(round_.lengths, initial=round_.offset))  # where each message starts in the file
+        self._sessions: dict[str, tuple[int, range]] = {}  # by name: the session's index in the round, and its numbers
+        for session_index, (session, first_seq, count) in enumerate(round_.sessions):
+            self._sessions[session] = (session_index, range(first_seq, first_seq + count))
 
-    def places(self, session: str, first: int, stop: int) -> Iterator[tuple[int, int, bytes]]:
-        """The messages of a session that have the numbers from `first` up to `stop`: number, offset in the file, block."""
-        number, begin, end = self._spans.get(session, (0, 0, 0))
-        round_, ends, at = self._round, self._ends, -1
-        moved = round_.body - round_.offset
-        for seq in range(begin, min(end, stop)):
-            at = round_.session_of.index(number, at + 1)
+    def find_messages(self, session: str, first: int, stop: int) -> Iterator[tuple[int, int, bytes]]:
+        """Yield (seq, file offset, block) for the messages of a session with `first <= seq < stop`."""
+        if session not in self._sessions:
+            return
+        session_index, seqs = self._sessions[session]
+        round_ = self._round
+        shift = round_.body - round_.offset  # from an offset in the file to a position in `encoded`
+        message_index = -1
+        for seq in range(seqs.start, min(seqs.stop, stop)):
+            message_index = round_.session_of.index(session_index, message_index + 1)
             if seq >= first:
-                yield seq, ends[at], round_.encoded[ends[at] + moved : ends[at + 1] + moved]
+                start = self._offsets[message_index]
+                end = self._offsets[message_index + 1]
+                yield seq, start, round_.encoded[start + shift : end + shift]
 
 
 class Search:
-    """Messages of one session with consecutive numbers that `client` repeats. All of them are in the log."""
+    """A search for messages that `client` has sent again. They are consecutive messages of one session, all in the log."""
 
     def __init__(self, messages: Sequence[Message], client: Any, index: int) -> None:
         self.messages = messages
         self.client = client
-        self.session, self.first = messages[0].session, messages[0].seq
-        self.rows: dict[int, Row] = {}  # what was found, by number
-        self.conflicts: set[int] = set()  # the numbers under which another message stands
-        self.wanted = messages[-1].seq  # the highest number that is missing
-        self.index = index  # the last round that may hold it
-        self.is_unreadable = False  # it has ended at damaged data
+        self.session = messages[0].session
+        self.first = messages[0].seq
+        self.rows: dict[int, Row] = {}  # the positions found so far, by sequence number
+        self.conflicts: set[int] = set()  # the numbers under which the log has a different text
+        self.wanted = messages[-1].seq  # the highest number that has not been found yet
+        self.index = index  # the last round that may hold that number
+        self.is_unreadable = False  # the search was ended by damaged data
 
     @property
     def is_done(self) -> bool:
-        """Whether everything is found."""
+        """True if nothing is left to find."""
         return self.wanted < self.first
 
-    def look_into(self, opened: _Opened) -> bool:
-        """Take what the round holds; whether it held something."""
-        before = len(self.rows)
-        for seq, offset, block in opened.places(self.session, self.first, self.wanted + 1):
-            self.rows[seq] = seq, opened.index, offset
+    def collect_from(self, round_index: _RoundIndex) -> bool:
+        """Record the missing messages that a round holds. Return True if there were any."""
+        found_before = len(self.rows)
+        for seq, offset, block in round_index.find_messages(self.session, self.first, self.wanted + 1):
+            self.rows[seq] = (seq, round_index.index, offset)
             if not is_same(self.messages[seq - self.first].block, block):
                 self.conflicts.add(seq)
         while self.wanted in self.rows:
             self.wanted -= 1
-        return len(self.rows) > before
+        return len(self.rows) > found_before
 
 
-class _Reading:
-    """A segment that is being read for some searches: the next round, and the first number of each session so far."""
+class _SegmentScan:
+    """The scan of one segment, which may take several steps."""
 
     def __init__(self, segment: int, searches: Sequence[Search]) -> None:
         self.segment = segment
-        self.next = segment * SEGMENT + 1
-        self.firsts: dict[int, int] = {}
-        self.searches = searches
+        self.next_round = segment * SEGMENT + 1
+        self.first_seqs: dict[int, int] = {}  # the first number of each session so far, by the hash of its name
+        self.searches = searches  # those that were running when the scan began, and so see all of the segment
+
+
+class _SegmentSummary(NamedTuple):
+    """Which sessions a segment holds: the sorted hashes of their names, and the first sequence number of each."""
+
+    hashes: array[int]
+    first_seqs: array[int]
+
+    @property
+    def size(self) -> int:
+        """Its approximate memory use in bytes."""
+        return 16 * len(self.hashes) + 256
 
 
 class Searches:
-    """All searches of a node. New ones are `near`; the `far` ones did not find their message where it was expected."""
+    """All searches of a node.
+
+    A search first tries the round that the session table gives. If that fails, it moves on to scanning the log, and from there
+    possibly to the file.
+    """
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._near: deque[Search] = deque()
-        self._far: list[Search] = []  # the oldest first
-        self.for_the_file: list[Search] = []  # they have reached the base of the log
+        self._new: deque[Search] = deque()
+        self._scanning: list[Search] = []  # the oldest first
         self._in_file: list[Search] = []
-        self.due = NEVER  # when to go on
+        self.for_the_file: list[Search] = []  # those of `_in_file` that the driver has not been given yet
+        self.due = NEVER  # when to call `run`
         self._paused_until = 0
-        self._bytes = 0
-        self._spent = 0
-        self._reading: _Reading | None = None
-        self._opened: dict[int, _Opened] = {}  # the rounds that were looked up last
-        self._segments: dict[int, tuple[array[int], array[int]]] = {}  # by number: hashes of sessions, their first numbers
-        self._index_bytes = 0
+        self._bytes = 0  # the memory that the messages of all searches use
+        self._spent = 0  # the cost of this step so far
+        self._scan: _SegmentScan | None = None
+        self._round_cache: dict[int, _RoundIndex] = {}
+        self._summaries: dict[int, _SegmentSummary] = {}  # by segment, the least recently used first
+        self._summary_bytes = 0
 
     def __len__(self) -> int:
-        return len(self._near) + len(self._far) + len(self._in_file)
+        return len(self._new) + len(self._scanning) + len(self._in_file)
 
     def __iter__(self) -> Iterator[Search]:
-        return chain(self._in_file, self._far, self._near)
+        return chain(self._in_file, self._scanning, self._new)
 
     def begin(self, messages: Sequence[Message], client: Any) -> bool:
-        """Look for messages of one session with consecutive numbers, all of which are in the log; False if too many wait."""
+        """Start a search for consecutive messages of one session, all in the log. Return False if too many are running."""
         size = size_of(messages)
-        if self and self._bytes + size > SEARCHED:
+        if len(self) > 0 and self._bytes + size > SEARCHED:
             return False
         self._bytes += size
         self.due = min(self.due, self._paused_until)
-        self._near.append(Search(messages, client, self._round_of(messages[-1])))
+        self._new.append(Search(messages, client, self._last_possible_round(messages[-1])))
         return True
 
     def go_on(self, now: int) -> list[Search]:
-        """Search for a limited time; returns what has come to its end."""
+        """Search until the budget of this step is spent, and return the searches that have finished."""
         self._spent = 0
-        done = self._search_far() if self._far else []
-        while self._near and self._spent < _BUDGET:
-            search = self._near.popleft()
-            while not search.is_done and self._look_near(search):
-                search.index = self._round_of(search.messages[search.wanted - search.first])
-            (done if search.is_done else self._far).append(search)
-        while self._far and self._spent < _BUDGET:
-            done += self._search_far()
+        done: list[Search] = []
+        if self._scanning:
+            done += self._continue_scan()  # always do some scanning, so that new searches cannot starve it
+        while self._new and self._spent < _BUDGET:
+            search = self._new.popleft()
+            while not search.is_done and self._try_expected_round(search):
+                search.index = self._last_possible_round(search.messages[search.wanted - search.first])
+            if search.is_done:
+                done.append(search)
+            else:
+                self._scanning.append(search)
+        while self._scanning and self._spent < _BUDGET:
+            done += self._continue_scan()
         self._bytes -= sum(size_of(search.messages) for search in done)
-        has_more = self._near or self._far
-        self._paused_until = now + PAUSE if has_more else now
-        self.due = self._paused_until if has_more else NEVER
+        if self._new or self._scanning:
+            self._paused_until = now + PAUSE
+            self.due = self._paused_until
+        else:
+            self._paused_until = now
+            self.due = NEVER
         return done
 
     def hand_over(self) -> list[Search]:
-        """The searches that have to go on in the file, each once."""
-        searches, self.for_the_file = self.for_the_file, []
+        """Return the searches that have to continue in the file. Each is returned only once."""
+        searches = self.for_the_file
+        self.for_the_file = []
         return searches
 
     def end(self, search: Search, conflicts: frozenset[int], *, is_unreadable: bool = False) -> None:
-        """The rest of a search was compared with the file, which does not tell the rounds."""
+        """Finish a search with the result from the file, which tells whether the texts match, but not their rounds."""
         for seq in range(search.first, search.wanted + 1):
             if seq not in search.rows:
-                search.rows[seq] = seq, None, None
-                search.conflicts |= conflicts & {seq}
+                search.rows[seq] = (seq, None, None)
+                if seq in conflicts:
+                    search.conflicts.add(seq)
         search.wanted = search.first - 1
         search.is_unreadable = is_unreadable
         self._in_file.remove(search)
-        self._near.append(search)
+        self._new.append(search)  # the next `run` finds it done, and returns it
         self.due = min(self.due, self._paused_until)
 
-    def _round_of(self, message: Message) -> int:
+    def _last_possible_round(self, message: Message) -> int:
         return min(self._log.sessions.round_of(message.session, message.seq), self._log.decided)
 
-    def _look_near(self, search: Search) -> bool:
-        """Most repeated messages are new enough for the session table to name their round."""
+    def _try_expected_round(self, search: Search) -> bool:
+        """Check the round that the session table gives. Return True if it held any of the missing messages."""
         if search.index <= self._log.base.index:
             return False
-        opened = self._opened.get(search.index)
-        self._spent += _LOOK
-        if opened is None:
+        round_index = self._round_cache.get(search.index)
+        self._spent += _LOOKUP_COST
+        if round_index is None:
             round_ = self._log.round_if_sound(search.index)
             if round_ is None:
                 return False
-            self._spent += len(round_.encoded) // 8 + (0 if self._log.is_in_memory(search.index) else _LEAST_READ)
-            opened = self._opened[search.index] = _Opened(round_)
-            if len(self._opened) > _OPENED:
-                del self._opened[next(iter(self._opened))]
-        return search.look_into(opened)
+            self._spent += len(round_.encoded) // 8
+            if not self._log.is_in_memory(search.index):
+                self._spent += _LEAST_READ
+            round_index = self._round_cache[search.index] = _RoundIndex(round_)
+            if len(self._round_cache) > _CACHED_ROUNDS:
+                oldest = next(iter(self._round_cache))
+                del self._round_cache[oldest]
+        return search.collect_from(round_index)
 
-    def _search_far(self) -> list[Search]:
-        """Take a step back for the oldest search; returns those that have come to their end."""
-        if self._reading is None:
-            search = self._far[0]
-            if 0 < self._log.base.index >= search.index:
-                self._in_file.append(self._far.pop(0))
+    def _continue_scan(self) -> list[Search]:
+        """Read or skip a part of the log for the oldest search, and return the searches that have finished."""
+        if self._scan is None:
+            search = self._scanning[0]
+            base = self._log.base.index
+            if base > 0 and search.index <= base:
+                self._in_file.append(self._scanning.pop(0))
                 self.for_the_file.append(search)
                 return []
             segment = (search.index - 1) // SEGMENT
             if not self._may_hold(segment, search):
                 search.index = segment * SEGMENT
                 return []
-            self._reading = _Reading(segment, tuple(self._far))
-        self._read(self._reading)
-        done = [search for search in self._far if search.is_done]
+            self._scan = _SegmentScan(segment, tuple(self._scanning))
+        self._read_next_rounds(self._scan)
+        done = [search for search in self._scanning if search.is_done]
         if done:
-            self._far = [search for search in self._far if not search.is_done]
+            self._scanning = [search for search in self._scanning if not search.is_done]
         return done
 
     def _may_hold(self, segment: int, search: Search) -> bool:
-        """Whether a segment may hold what is missing, as far as it is known."""
+        """Return False if the summary of a segment shows that it does not hold the missing message."""
         assert segment >= 0, f"message {search.wanted} of {search.session} is not in the log"
-        self._spent += _LOOK
-        summary = self._segments.pop(segment, None)
+        self._spent += _LOOKUP_COST
+        summary = self._summaries.pop(segment, None)
         if summary is None:
             return True
-        self._segments[segment] = summary  # the last one to be forgotten
-        hashes, firsts = summary
+        self._summaries[segment] = summary  # inserting it again makes it the most recently used
         key = hash(search.session)
-        at = bisect_left(hashes, key)
-        return at < len(hashes) and hashes[at] == key and firsts[at] <= search.wanted
+        found = bisect_left(summary.hashes, key)
+        has_session = found < len(summary.hashes) and summary.hashes[found] == key
+        return has_session and summary.first_seqs[found] <= search.wanted
 
-    def _read(self, reading: _Reading) -> None:
-        """Read the next rounds of a segment."""
-        end = min((reading.segment + 1) * SEGMENT, self._log.decided)
-        reading.next = max(reading.next, self._log.base.index + 1)
-        rounds = [round_ for round_ in self._log.batch_if_sound(reading.next, _READ) if round_.index <= end]
-        if not rounds and reading.next <= end:
-            self._give_up(reading)
+    def _read_next_rounds(self, scan: _SegmentScan) -> None:
+        """Read the next rounds of a segment, and check them for all scanning searches."""
+        last_round = min((scan.segment + 1) * SEGMENT, self._log.decided)
+        scan.next_round = max(scan.next_round, self._log.base.index + 1)
+        batch = self._log.batch_if_sound(scan.next_round, _READ_BYTES)
+        rounds = [round_ for round_ in batch if round_.index <= last_round]
+        if not rounds and scan.next_round <= last_round:
+            self._abort_scan(scan)
             return
-        wanted = defaultdict[str, list[Search]](list)
-        for search in self._far:
-            wanted[search.session].append(search)
+        searches_by_session: defaultdict[str, list[Search]] = defaultdict(list)
+        for search in self._scanning:
+            searches_by_session[search.session].append(search)
         for round_ in rounds:
-            sessions = {session: first for session, first, _ in round_.sessions}
-            for session in wanted.keys() & sessions.keys():
-                opened = _Opened(round_)
-                for search in wanted[session]:
-                    search.look_into(opened)
-            for session, first in sessions.items():
-                reading.firsts.setdefault(hash(session), first)
-        self._spent += max(_LEAST_READ, sum(len(round_.encoded) + _LOOK for round_ in rounds))
-        reading.next += len(rounds)
-        if reading.next > end:
-            self._finish(reading)
+            first_seqs = {session: first_seq for session, first_seq, _ in round_.sessions}
+            for session in searches_by_session.keys() & first_seqs.keys():
+                round_index = _RoundIndex(round_)
+                for search in searches_by_session[session]:
+                    search.collect_from(round_index)
+            for session, first_seq in first_seqs.items():
+                scan.first_seqs.setdefault(hash(session), first_seq)
+        cost = sum(len(round_.encoded) + _LOOKUP_COST for round_ in rounds)
+        self._spent += max(_LEAST_READ, cost)
+        scan.next_round += len(rounds)
+        if scan.next_round > last_round:
+            self._finish_scan(scan)
 
-    def _give_up(self, reading: _Reading) -> None:
-        """End the searches that depend on a segment with a damaged round, so that their clients get an answer (rule 106)."""
-        self._reading = None
+    def _abort_scan(self, scan: _SegmentScan) -> None:
+        """End the searches that need a segment with a damaged round, so that their clients get an answer (invariant 106)."""
+        self._scan = None
         self._spent += _LEAST_READ
-        for search in reading.searches:
-            if not search.is_done and (search.index - 1) // SEGMENT == reading.segment:
+        for search in scan.searches:
+            if not search.is_done and (search.index - 1) // SEGMENT == scan.segment:
                 search.wanted = search.first - 1
                 search.is_unreadable = True
 
-    def _finish(self, reading: _Reading) -> None:
-        self._reading = None
-        start = reading.segment * SEGMENT
-        for search in reading.searches:
+    def _finish_scan(self, scan: _SegmentScan) -> None:
+        """Move the searches on to the previous segment, and keep a summary of this one if it is complete."""
+        self._scan = None
+        start = scan.segment * SEGMENT
+        for search in scan.searches:
             if start < search.index <= start + SEGMENT:
                 search.index = start
-        if reading.next > start + SEGMENT:
-            pairs = sorted(reading.firsts.items())
-            hashes, firsts = array("q", [key for key, _ in pairs]), array("Q", [first for _, first in pairs])
-            self._index_bytes += 16 * len(pairs) + 256 - self._size_of(reading.segment)
-            self._segments[reading.segment] = hashes, firsts
-        while self._index_bytes > INDEX:
-            oldest = next(iter(self._segments))
-            self._index_bytes -= self._size_of(oldest)
-            del self._segments[oldest]
-
-    def _size_of(self, segment: int) -> int:
-        return 16 * len(self._segments[segment][0]) + 256 if segment in self._segments else 0
+        if scan.next_round > start + SEGMENT:
+            hashes = sorted(scan.first_seqs)
+            first_seqs = [scan.first_seqs[key] for key in hashes]
+            summary = _SegmentSummary(array("q", hashes), array("Q", first_seqs))
+            if scan.segment in self._summaries:
+                self._summary_bytes -= self._summaries[scan.segment].size
+            self._summaries[scan.segment] = summary
+            self._summary_bytes += summary.size
+        while self._summary_bytes > INDEX:
+            least_recently_used = next(iter(self._summaries))
+            self._summary_bytes -= self._summaries.pop(least_recently_used).size

@@ -1,10 +1,10 @@
-"""The session table: the sequence numbers that the log holds of each session, and in which rounds (rules 34 to 36, 65).
+"""The session table: which sequence numbers of each session are in the log, and in which rounds (invariants 34 to 36 and 65).
 
-The table is replicated state: it follows the appended log, so that a node can check a round before it is decided, and what
-is cut off the log is taken back here too. Nodes with equal logs have equal tables.
+It is what detects duplicates (section 8 of the Raft paper). The table follows the appended log, not the decided one, so that a
+node can check a round before voting for it. Truncating the log reverts the table. Nodes with equal logs have equal tables.
 
-No session is ever forgotten, for an old retry would then be written twice. Ten million of them fit into the memory of a node
-because only those that were active lately are held as Python objects; all others take `ENTRY_BYTES` each.
+No session is ever forgotten, because a late retry would then be written twice. Ten million sessions fit into a node's memory,
+since only recently active ones are Python objects. Each of the others takes `ENTRY_BYTES`.
 """
 
 from __future__ import annotations
@@ -19,196 +19,231 @@ from operator import itemgetter
 
 from node_runtime.protocol.messages import Round
 
-ACTIVE = 16_384  # so many sessions are held as objects at least, and twice as many at most
-MARKS = 1 << 20  # shared by all of these; each has at least `LEAST_MARKS`
-LEAST_MARKS = 64
-ENTRY_BYTES = 24
+ACTIVE = 16_384  # between this many sessions and twice as many are kept as Python objects
+MARKS = 1 << 20  # the number of positions that these sessions share
+LEAST_MARKS = 64  # each of them may keep at least this many
+ENTRY_BYTES = 24  # of an idle session: its key, then its last number and its round packed into one integer
 _KEY_BYTES = 12
 _ROUND_BITS = 40
-_PREFIX = 2  # bytes of a key that name its bucket
+_PREFIX_BYTES = 2  # the number of leading bytes of a key that select its bucket
 
 _prefix_of = itemgetter(0)
 
 
 class SessionTable:
-    """For each session a row of marks (number, round): its messages up to `number` stand in the rounds up to `round`.
+    """Maps each session to a list of positions.
 
-    Each round that holds messages of a session adds a mark to its row. A row is one flat array, the newest mark last;
-    a long one is thinned.
+    A position (seq, round) says that the session's messages up to `seq` are in the rounds up to `round`. Each round with
+    messages of the session adds one. To save memory, the list is one flat array, `[seq, round, seq, round, …]`, with the newest
+    position last, and a long list is thinned out.
+
+    Sessions age through three stages: active, fading and idle. An idle session keeps only its last position.
     """
 
     def __init__(self, active: int = ACTIVE, marks: int = MARKS) -> None:
-        self._generation = active
-        self._marks = marks
+        self._max_active = active
+        self._max_positions = marks
         self._active: dict[str, array[int]] = {}
-        self._fading: dict[str, array[int]] = {}  # the generation before, on its way to `_idle`
+        self._fading: dict[str, array[int]] = {}  # previously active sessions, which are moved to `_idle` a few at a time
         self._idle = IdleSessions()
         self._count = 0
-        self.final = 0  # rounds up to this one will never be reverted; what was last active there may be stored compactly
+        self.final = 0  # rounds up to this one are never reverted, so sessions that end there may become idle
 
     def __len__(self) -> int:
         return self._count
 
     def start_at(self, index: int, entries: Iterable[bytes]) -> None:
-        """Replace everything by the sessions of the checkpoint of a round."""
-        self._active, self._fading = {}, {}
-        del self._idle  # first, for two tables may not fit into memory
+        """Replace the table with the sessions from the checkpoint of round `index`."""
+        self._active = {}
+        self._fading = {}
+        del self._idle  # free it first, because two tables may not fit into memory
         self._idle = IdleSessions(entries)
-        self._count, self.final = len(self._idle), index
+        self._count = len(self._idle)
+        self.final = index
 
     def last(self, session: str) -> int:
-        """The last number of a session, 0 for one that was never seen."""
-        marks = self._active.get(session) or self._row(session)
-        return marks[-2] if marks else 0
+        """Return the last sequence number of a session, or 0 for an unknown session."""
+        positions = self._active.get(session) or self._positions_of(session)
+        return positions[-2] if positions else 0
 
     def last_in(self, session: str, index: int) -> int:
-        """Its last number in the rounds up to `index`, which is at least `final`; below that, the answer may be too low."""
-        marks = self._row(session)
-        for at in range(len(marks) - 2, -1, -2):
-            if marks[at + 1] <= index:
-                return marks[at]
+        """Return a session's last number in the rounds up to `index`. For an index below `final`, it may be too low."""
+        positions = self._positions_of(session)
+        for slot in range(len(positions) - 2, -1, -2):  # newest first
+            round_index = positions[slot + 1]
+            if round_index <= index:
+                return positions[slot]
         return 0
 
     def round_of(self, session: str, seq: int) -> int:
-        """The round that holds this message, or a later one if it is old; 0 where the log does not have the message."""
-        marks = self._row(session)
-        at = 2 * bisect_left(marks[::2], seq)
-        return marks[at + 1] if at < len(marks) else 0
+        """Return the round that holds a message, or 0 if it is not in the log. For an old message it may be a later round."""
+        positions = self._positions_of(session)
+        seqs = positions[::2]
+        found = bisect_left(seqs, seq)
+        if found == len(seqs):
+            return 0
+        return positions[2 * found + 1]
 
     def continues(self, round_: Round) -> bool:
-        """Whether each session of the round goes on exactly where the table ends: no duplicate, no gap."""
-        for session, first, _ in round_.sessions:
-            marks = self._active.get(session) or self._activate(session)
-            if (marks[-2] if marks else 0) != first - 1:
+        """Return True if each session of the round continues exactly where the table ends, with no duplicate and no gap."""
+        for session, first_seq, _ in round_.sessions:
+            positions = self._active.get(session) or self._activate(session)
+            last_seq = positions[-2] if positions else 0
+            if first_seq != last_seq + 1:
                 return False
         return True
 
     def apply(self, round_: Round) -> None:
-        """Add the messages of the round that was appended to the log."""
+        """Add the messages of a round that has been appended to the log."""
         index = round_.index
-        most = max(LEAST_MARKS, self._marks // (len(self._active) + len(self._fading) + 1))
-        for session, first, count in round_.sessions:
-            marks = self._active.get(session)
-            if not marks:
-                marks = self._activate(session) if marks is None else marks
-                self._count += not marks
-            marks.fromlist([first + count - 1, index])
-            if len(marks) > 2 * most:
-                self._thin(marks, most)
-        if self._fading or len(self._active) >= self._generation:
-            self._fade(len(round_.sessions.names) + 1)
+        fair_share = self._max_positions // (len(self._active) + len(self._fading) + 1)
+        limit = max(LEAST_MARKS, fair_share)
+        for session, first_seq, count in round_.sessions:
+            positions = self._active.get(session)
+            if positions is None:
+                positions = self._activate(session)
+            if not positions:
+                self._count += 1  # a new session
+            positions.fromlist([first_seq + count - 1, index])
+            if len(positions) > 2 * limit:
+                self._thin_out(positions, limit)
+        if self._fading or len(self._active) >= self._max_active:
+            self._age_sessions(len(round_.sessions.names) + 1)
 
     def revert(self, round_: Round) -> None:
         """Undo the round that was applied last."""
         assert round_.index > self.final, (round_.index, self.final)
         for session in round_.sessions.names:
-            generation = self._active if session in self._active else self._fading
-            marks = generation[session]
-            del marks[-2:]
-            if not marks:
-                del generation[session]
+            stage = self._active if session in self._active else self._fading
+            positions = stage[session]
+            del positions[-2:]
+            if not positions:
+                del stage[session]
                 self._count -= 1
 
-    def _row(self, session: str) -> array[int]:
+    def _positions_of(self, session: str) -> array[int]:
+        """Return the positions of a session without changing its stage. They are empty for an unknown session."""
         return self._active.get(session) or self._fading.get(session) or self._idle.row(session)
 
     def _activate(self, session: str) -> array[int]:
-        """The row of a session that a round is about to change; it may still be empty."""
-        marks = self._fading.pop(session) if session in self._fading else self._idle.row(session)
-        self._active[session] = marks
-        return marks
+        """Make a session active, because a round is about to change it, and return its positions. They may be empty."""
+        positions = self._fading.pop(session) if session in self._fading else self._idle.row(session)
+        self._active[session] = positions
+        return positions
 
-    def _thin(self, marks: array[int], most: int) -> None:
-        """Drop marks until the distance between two of them grows with their age. What may be reverted stays exact."""
-        newest, kept = marks[-1], array("Q")
-        for last, index in zip(reversed(marks[::2]), reversed(marks[1::2]), strict=True):
-            if not kept or kept[-2] > self.final or kept[-2] - index >= (newest - index) * 16 // most:
-                kept.extend((index, last))
+    def _thin_out(self, positions: array[int], limit: int) -> None:
+        """Drop positions so that the gaps between them grow with their age. Those that a revert may need are all kept."""
+        newest_round = positions[-1]
+        kept = array("Q")  # built backwards: [round, seq, round, seq, …], newest first
+        for seq, index in zip(reversed(positions[::2]), reversed(positions[1::2]), strict=True):
+            if kept and kept[-2] <= self.final:
+                gap = kept[-2] - index
+                min_gap = (newest_round - index) * 16 // limit
+                if gap < min_gap:
+                    continue
+            kept.extend((index, seq))
         kept.reverse()
-        marks[:] = kept
+        positions[:] = kept
 
-    def _fade(self, count: int) -> None:
-        """Store a few sessions compactly that were not active lately: some with each round, so that no step takes long."""
+    def _age_sessions(self, count: int) -> None:
+        """Make up to `count` fading sessions idle. When none is left and too many are active, let all active ones fade.
+
+        A few are moved with each round, so that no step takes long.
+        """
         fading = self._fading
         for _ in range(min(count, len(fading))):
-            session, marks = fading.popitem()
-            if marks and marks[-1] > self.final:
-                self._active[session] = marks
-            elif marks:
-                self._idle.store(session, marks[-2], marks[-1])
-        if not fading and len(self._active) >= self._generation:
-            self._fading, self._active = self._active, fading
+            session, positions = fading.popitem()
+            if not positions:
+                continue
+            last_seq, last_round = positions[-2:]
+            if last_round > self.final:
+                self._active[session] = positions  # it may still be reverted
+            else:
+                self._idle.store(session, last_seq, last_round)
+        if not fading and len(self._active) >= self._max_active:
+            self._fading = self._active
+            self._active = fading
 
 
 class IdleSessions:
-    """The last mark of many sessions, each under `entry_key` its name.
+    """A compact table of the last position of many sessions, keyed by `entry_key` of their names.
 
-    The entries are spread over buckets of a few kilobytes by their first bytes, so that a search is one call of
-    `bytearray.find`. They are sorted, so the buckets one behind the other are the sessions of a checkpoint.
+    The entries are spread over buckets of a few kilobytes by their first bytes, so that a lookup is one call of
+    `bytearray.find`. Each bucket is sorted, so the buckets in order form the sessions section of a checkpoint.
     """
 
     def __init__(self, entries: Iterable[bytes] = ()) -> None:
-        self._buckets = dict(_buckets_of(entries))
+        self._buckets = dict(_group_into_buckets(entries))
 
     def __len__(self) -> int:
         return sum(map(len, self._buckets.values())) // ENTRY_BYTES
 
     def row(self, session: str) -> array[int]:
-        """A new row with the session's mark, or an empty one."""
+        """Return a new array with the session's last position, or an empty array for an unknown session."""
         key = entry_key(session)
-        bucket = self._buckets.get(key[:_PREFIX], b"")
-        at = bucket.find(key)
-        while at > 0 and at % ENTRY_BYTES:
-            at = bucket.find(key, at + 1)
-        return array("Q", () if at < 0 else mark_of(bucket[at : at + ENTRY_BYTES]))
+        bucket = self._buckets.get(key[:_PREFIX_BYTES], b"")
+        start = bucket.find(key)
+        while start > 0 and start % ENTRY_BYTES:  # a match that is not aligned with an entry is a coincidence
+            start = bucket.find(key, start + 1)
+        if start < 0:
+            return array("Q")
+        return array("Q", mark_of(bucket[start : start + ENTRY_BYTES]))
 
     def store(self, session: str, last: int, index: int) -> None:
-        """Set the mark of a session."""
-        entry = entry_key(session) + (last << _ROUND_BITS | index).to_bytes(ENTRY_BYTES - _KEY_BYTES, "little")
-        _put(self._buckets.setdefault(entry[:_PREFIX], bytearray()), entry)
+        """Store a session's last sequence number and the index of the round that holds it."""
+        packed = last << _ROUND_BITS | index
+        entry = entry_key(session) + packed.to_bytes(ENTRY_BYTES - _KEY_BYTES, "little")
+        bucket = self._buckets.setdefault(entry[:_PREFIX_BYTES], bytearray())
+        _insert_entry(bucket, entry)
 
     def merged_with(self, older: Iterable[bytes]) -> Iterator[bytearray]:
-        """These entries, and the `older` ones of all other sessions: sorted, a bucket at a time."""
+        """Yield these entries merged with the `older` ones, sorted, one bucket at a time. For the same session, these win."""
         own = ((prefix, self._buckets[prefix]) for prefix in sorted(self._buckets))
-        for _, buckets in groupby(merge(_buckets_of(older), own, key=_prefix_of), _prefix_of):
+        for _, buckets in groupby(merge(_group_into_buckets(older), own, key=_prefix_of), _prefix_of):
             merged, *others = [bucket for _, bucket in buckets]
             for newer in others:
-                for at in range(0, len(newer), ENTRY_BYTES):
-                    _put(merged, newer[at : at + ENTRY_BYTES])
+                for start in range(0, len(newer), ENTRY_BYTES):
+                    _insert_entry(merged, newer[start : start + ENTRY_BYTES])
             yield merged
 
 
 def entry_key(session: str) -> bytes:
-    """96 bits that every process computes alike: too many for anybody to find a name with the key of another one's."""
+    """Return the key of a session: a 96-bit hash that is the same in every process, and too long to find collisions for."""
     return blake2b(session.encode(), digest_size=_KEY_BYTES).digest()
 
 
 def mark_of(entry: bytes | bytearray) -> tuple[int, int]:
-    """A session's last number, and the round that holds it."""
+    """Return the last sequence number that an entry holds, and the index of its round."""
     return divmod(int.from_bytes(entry[_KEY_BYTES:], "little"), 1 << _ROUND_BITS)
 
 
-def _put(bucket: bytearray, entry: bytes | bytearray) -> None:
+def _insert_entry(bucket: bytearray, entry: bytes | bytearray) -> None:
+    """Insert an entry into a sorted bucket, replacing the entry with the same key if there is one."""
     key = entry[:_KEY_BYTES]
-    at = _first_from(bucket, key)
-    bucket[at : at + (ENTRY_BYTES if bucket.startswith(key, at) else 0)] = entry
+    start = _bisect_entries(bucket, key)
+    if bucket.startswith(key, start):
+        bucket[start : start + ENTRY_BYTES] = entry
+    else:
+        bucket[start:start] = entry
 
 
-def _first_from(entries: bytes | bytearray, key: bytes | bytearray) -> int:
-    """Where the first of some sorted entries starts that is not less than `key`."""
-    return ENTRY_BYTES * bisect_left(range(0, len(entries), ENTRY_BYTES), key, key=lambda at: entries[at : at + _KEY_BYTES])
+def _bisect_entries(entries: bytes | bytearray, key: bytes | bytearray) -> int:
+    """Return the byte position of the first of the sorted entries whose key is not less than `key`."""
+    starts = range(0, len(entries), ENTRY_BYTES)
+    return ENTRY_BYTES * bisect_left(starts, key, key=lambda start: entries[start : start + _KEY_BYTES])
 
 
-def _buckets_of(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bytearray]]:
-    """Sorted entries, which come in chunks of any number of them, by bucket."""
-    for prefix, parts in groupby(chain.from_iterable(map(_split, chunks)), _prefix_of):
+def _group_into_buckets(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bytearray]]:
+    """Yield (prefix, bucket) for sorted entries, which arrive in chunks of any number of whole entries."""
+    for prefix, parts in groupby(chain.from_iterable(map(_split_by_prefix, chunks)), _prefix_of):
         yield prefix, bytearray().join([part for _, part in parts])
 
 
-def _split(entries: bytes) -> Iterator[tuple[bytes, bytes]]:
+def _split_by_prefix(entries: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield (prefix, entries) for each run of sorted entries that share a prefix."""
     start = 0
     while start < len(entries):
-        prefix = entries[start : start + _PREFIX]
-        end = max(start + ENTRY_BYTES, _first_from(entries, prefix + b"\xff" * _KEY_BYTES))
+        prefix = entries[start : start + _PREFIX_BYTES]
+        end = max(start + ENTRY_BYTES, _bisect_entries(entries, prefix + b"\xff" * _KEY_BYTES))
         yield prefix, entries[start:end]
         start = end

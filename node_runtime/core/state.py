@@ -1,7 +1,7 @@
-"""What the core keeps between steps: the roles and `CoreState`.
+"""The state that the core keeps between steps: the three roles and `CoreState`.
 
-A role is a type, so that a follower cannot hold a leader's data. Time is integer ticks (microseconds) that the
-driver passes in; there is no clock here (rule 48).
+Each role is a class of its own, so that a follower cannot hold a leader's data. Time is measured in ticks (microseconds) that
+the driver passes in; the core never reads a clock (invariant 48). Fields that end in `_at` are ticks.
 """
 
 from __future__ import annotations
@@ -35,26 +35,30 @@ from node_runtime.protocol.messages import (
 )
 from node_runtime.protocol.values import value
 
+LONG_AGO = -(1 << 62)  # the tick of something that has never happened
+
+
 # --- roles ---
 
 
 @dataclass(slots=True)
 class Follower:
-    """Follows `leader`, if it knows one; becomes a candidate at `deadline`."""
+    """The state of a follower. It starts an election at `deadline` unless it hears from a leader first."""
 
     deadline: int
     leader: NodeId | None = None
-    heard: int = -(1 << 62)
+    heard: int = LONG_AGO  # when it last heard from the leader
 
 
 @dataclass(slots=True)
 class Candidate:
-    """Asks for `votes` of its term, or for `answers`: whether it could win the next one.
+    """The state of a candidate, which collects votes for its term, pre-votes for the next term, or both.
 
-    It may do both: a vote counts as long as the term lasts, for the voter's disk may take longer than this node waits.
+    It collects both after an election has timed out. A voter's disk may take longer than the timeout, so a late vote still
+    counts as long as the term lasts.
     """
 
-    deadline: int
+    deadline: int  # when the election times out
     since: int
     votes: VoteCount | None = None
     answers: VoteCount | None = None
@@ -62,99 +66,103 @@ class Candidate:
 
     @property
     def pre(self) -> bool:
-        """Whether it asks about the next term."""
+        """True if it is asking for pre-votes."""
         return self.answers is not None
 
 
 @dataclass(slots=True)
 class PeerProgress:
-    """What the leader knows of one peer. `match` only grows within a term (rule 14), unless the peer loses rounds.
+    """The leader's view of one peer's log: Raft's nextIndex and matchIndex, and flow control.
 
-    While `probing`, it is not known where the peer's log agrees with the leader's: the peer is asked about the round before
-    `next`, and is sent no data before it has confirmed that.
+    While `probing`, the leader does not know where the peer's log matches its own. It asks about the round before `next_index`
+    and waits for the answer. Once the peer has confirmed that round, ballots are pipelined.
     """
 
-    next: int
-    match: int = 0
-    heard: int = 0
+    next: int  # the next round to send
+    match: int = 0  # the last round known to be on its disk; it only grows, unless the peer loses data (invariant 14)
+    heard: int = 0  # when the peer last answered
     up: bool = True
     probing: bool = True
     asked: bool = False
-    valid_from: int = 0
-    answered: int = 0  # the newest `Ballot.request` that this peer has answered in this term
-    in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # ballots without an answer: last round, bytes
+    valid_from: int = 0  # rejections of ballots with a lower `Ballot.request` are stale
+    answered: int = 0  # the highest `Ballot.request` that the peer has answered in this term
+    in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # (last round, bytes) of each unconfirmed ballot
     in_flight_bytes: int = 0
-    counts: bool = True  # whether it votes; a learner does not
-    journal: bytes = ANY_JOURNAL  # only votes of this one are heard (rule 76)
-    level_since: int | None = None  # since when a learner has kept up
-    blocked_since: int | None = None  # since when it waits for rounds that are damaged in the leader's journal
+    counts: bool = True  # False for a learner
+    journal: bytes = ANY_JOURNAL  # the id of the peer's journal; votes from any other journal are ignored (invariant 76)
+    level_since: int | None = None  # since when a learner has kept up with the log
+    blocked_since: int | None = None  # since when the peer has waited for rounds that are damaged in the leader's journal
 
-    def start_over(self, following: int, request: int) -> None:
-        """Forget what is in flight; probe the round before `following` with `request` or a later one."""
-        self.next, self.valid_from = following, request
-        self.probing, self.asked = True, False
+    def start_over(self, next_index: int, request: int) -> None:
+        """Forget the ballots in flight and probe the round before `next_index`. Requests before `request` become stale."""
+        self.next = next_index
+        self.valid_from = request
+        self.probing = True
+        self.asked = False
         self.in_flight.clear()
         self.in_flight_bytes = 0
 
     def has_sent(self, last: int, size: int) -> None:
-        """Rounds up to `last` are in flight."""
+        """Record that a ballot of `size` bytes, with the rounds up to `last`, is in flight."""
         self.next = last + 1
         self.in_flight.append((last, size))
         self.in_flight_bytes += size
 
     def confirm(self, index: int) -> None:
-        """The peer has the leader's log up to round `index` on disk. This ends a probe only if it covers what was asked."""
+        """Record that the peer has the leader's log up to round `index` on disk. End the probe if that answers it."""
         if index >= self.next - 1:
-            self.probing, self.next = False, index + 1
+            self.probing = False
+            self.next = index + 1
         self.match = max(self.match, index)
         while self.in_flight and self.in_flight[0][0] <= index:
-            self.in_flight_bytes -= self.in_flight.popleft()[1]
+            _, size = self.in_flight.popleft()
+            self.in_flight_bytes -= size
 
 
 @dataclass(slots=True)
 class BallotTimes:
-    """When a round was proposed, whose messages came with it, and after how many ticks each node had voted for it."""
+    """What the leader records about a round that it has proposed, for batching and for the vote log."""
 
     started: int
-    nodes: frozenset[NodeId]
-    votes: dict[str, int] = field(default_factory=dict)
-    counted: int = 0
+    nodes: frozenset[NodeId]  # the nodes with messages in this round, or in one that was proposed together with it
+    votes: dict[str, int] = field(default_factory=dict)  # ticks from the proposal to each node's vote, by arrival
+    counted: int = 0  # how many votes had arrived when the round was decided
 
 
 @dataclass(slots=True)
 class Chain:
-    """The turns of one round while they are passed from writer to writer; `helped`: the leader writes for others."""
+    """The leader's view of the round that is being written, while its turns pass from writer to writer."""
 
     round: int
-    attempt: int
-    turn: int
+    attempt: int  # incremented each time the leader takes the remaining turns over
+    turn: int  # the first turn that is not known to be written
     started: int
-    progress: int
-    helped: bool
+    progress: int  # when the leader last saw progress; the turn timeout runs from here
+    helped: bool  # the leader writes turns of other nodes
 
 
 class Read(NamedTuple):
-    """A node asked with its request `number`; the reply is due when `question` is confirmed and round `upto` is written."""
+    """A `ReadRequest` that waits on the leader, until leadership is confirmed and round `read_index` is written."""
 
     sender: NodeId
     number: int
-    question: int
+    question: int  # the result of `Leader.request_confirmation`
     upto: int
 
 
 @dataclass(slots=True)
 class Change:
-    """What the operator wants: a new member in `seat`, as soon as its node has named its `journal`; or none there."""
+    """A change of members that the operator has requested and the leader has not proposed yet."""
 
     seat: NodeId
-    address: str | None  # None: it is to leave
-    journal: bytes | None = None
-    expelled: bytes = b""
+    address: str | None  # the address of the node to add; None to remove the node
+    journal: bytes | None = None  # the id of the new node's journal, once the node has reported it
+    expelled: bytes = b""  # the key of the node to remove
 
 
 @dataclass(slots=True)
 class Successor:
-    """Who is to lead next; `asked`: it has been told to stand. If it does not by `until`, this leader goes on."""
+    """A leadership transfer in progress (thesis section 3.10). The leader abandons it at `deadline`."""
 
     seat: NodeId
     until: int
@@ -162,81 +170,92 @@ class Successor:
 
 
 class FileState(Enum):
-    """What a node knows of the file that it looks after (see `upkeep`)."""
+    """What a node knows about the file that it maintains. See `upkeep`."""
 
-    UNCHECKED = "unchecked"
+    UNCHECKED = "unchecked"  # it has to be compared with the log
     COMPARING = "comparing"
-    DOUBTED = "doubted"
+    TOO_LONG = "too_long"  # it is longer than the log: either another program wrote to it, or a newer leader did
     GOOD = "good"
 
 
 @dataclass(slots=True)
 class FileCare:
-    """How the file is that a node looks after: the leader the shared one, each node its own copy."""
+    """The condition of the file that this node maintains: its own copy, or the shared file if it is the leader."""
 
-    sync_at: int
+    sync_at: int  # when to fsync it next
     state: FileState = FileState.UNCHECKED
-    due: int = 0  # when an unchecked file is to be compared
-    question: int = 0  # what `Leader.ask` returned when the file was found too long
-    failures: int = 0
+    due: int = 0  # when to compare it, if it is unchecked
+    question: int = 0  # the result of `Leader.request_confirmation` when the file was found to be too long
+    failures: int = 0  # disk errors since the last successful fsync
     failing_since: int = 0
-    scrubbed: int = 0  # the last round that was looked at again
+    scrubbed: int = 0  # the last round that the periodic scrub of a copy has checked
 
 
 @dataclass(slots=True)
 class Leader:
-    """Proposes rounds, counts votes, grants turns."""
+    """The state of a leader, which proposes rounds, counts votes and grants turns. It is discarded on stepping down."""
 
     leader: NodeId  # this node
-    noop: int
+    noop: int  # the first round of this term
     peers: dict[NodeId, PeerProgress]
-    heartbeat: int
-    deadline: int  # when it has to have heard a majority
+    heartbeat: int  # when the next heartbeat is due
+    deadline: int  # when to check that a majority is still answering
+
+    # Collecting the next round
     gathering: Gathering = field(default_factory=Gathering)
-    participants: frozenset[NodeId] = frozenset()
-    opened: int | None = None
+    participants: frozenset[NodeId] = frozenset()  # the nodes with messages in the last decided round
+    opened: int | None = None  # when the first message of the next round arrived
     closes: int = 0  # when that round is proposed at the latest
-    request: int = 0
-    has_more: bool = False  # whether a peer that lacks rounds can be sent more at once
-    ballots: dict[int, BallotTimes] = field(default_factory=dict)
-    chain: Chain | None = None
-    relay_until: int = 0
-    absent_until: dict[NodeId, int] = field(default_factory=dict)
-    reads: deque[Read] = field(default_factory=deque)
-    question: int = 0  # the newest number of `ask`
-    under_way: int = 0  # that of the newest heartbeat that carries a question
-    change: Change | None = None
-    leaving: dict[NodeId, PeerProgress] = field(default_factory=dict)  # members that are told that they were removed
-    successor: Successor | None = None
-    waits_for: NodeId | None = None  # the successor that was told to stand: it hears nothing until this leader goes on
-    lately: deque[int] = field(default_factory=partial(deque, maxlen=4))  # what was decided at the last heartbeats
     is_pausing: bool = False  # no round is proposed, because the members or the leader are about to change
 
+    # Replication
+    request: int = 0  # the `Ballot.request` of the latest ballots; it grows with each step
+    has_more: bool = False  # a peer that is behind can be sent more rounds right away
+    ballots: dict[int, BallotTimes] = field(default_factory=dict)  # by round, until it is written
+
+    # Turns
+    chain: Chain | None = None
+    relay_until: int = 0  # until then each turn passes through the leader, to find out which writer stalls
+    absent_until: dict[NodeId, int] = field(default_factory=dict)  # until then the leader writes that node's turns
+
+    # Reads
+    reads: deque[Read] = field(default_factory=deque)
+    question: int = 0  # the latest result of `request_confirmation`
+    under_way: int = 0  # the `Ballot.request` of the latest heartbeat
+
+    # Members
+    change: Change | None = None
+    leaving: dict[NodeId, PeerProgress] = field(default_factory=dict)  # removed members that have yet to learn of it
+    successor: Successor | None = None
+    waits_for: NodeId | None = None  # the node that was sent `TimeoutNow`; it gets no ballots until the transfer fails
+    lately: deque[int] = field(default_factory=partial(deque, maxlen=4))  # `Log.decided` at the last few heartbeats
+
     def ask(self) -> int:
-        """Start to confirm that this node still leads: Raft's read index (thesis section 6.4), without a lease or a clock.
+        """Start confirming that this node is still the leader. Return the request number that a majority has to answer.
 
-        A leader that was paused or cut off does not know that the others have elected another one. So whoever answers a
-        question as the leader, or judges what it sees, does this:
+        This is Raft's read index (thesis section 6.4); it needs no lease and no clock. A leader that was paused or partitioned
+        does not know whether another one has been elected. So before it answers a read or acts on what it has observed:
 
-        1. `number = leader.ask()` when the question arrives, or after the observation that is to be judged.
-        2. In this or a later step, when `leader.confirmed >= number`: a majority has answered a ballot that left after
-           `ask`, each of them still in this term. So no newer leader had decided anything when `ask` was called, and
-           what the log has as decided is current as of then, provided that `core.leads` (rule 10).
-        3. If the role is no longer the same `Leader` object, the question is void: ask the new leader, or answer `no_quorum`.
+        1. Call `number = leader.request_confirmation()` after the read has arrived, or after the observation.
+        2. Wait until `leader.confirmed_request >= number`. A majority has then answered, in this term, a ballot that was sent
+           after the call. So no newer leader had decided anything at the time of the call, and `Log.decided` is current as of
+           then, provided that this leader has decided a round of its own term (invariant 10).
+        3. If the role is no longer the same `Leader` object, start again with the new leader or answer `no_quorum`.
 
-        Any number of questions share a round trip: one is under way at a time, and the next one takes all that came
-        meanwhile. Nothing has to be sent by the caller; `replication.send_ballots` does it at the end of the step.
+        The caller sends nothing; `replication.send_ballots` does that at the end of the step. One confirmation is in flight at
+        a time, and the next one serves all calls that were made in the meantime.
         """
         self.question = self.request + 1
         return self.question
 
     @property
     def confirmed(self) -> int:
-        """The newest number of `ask` that a majority has answered."""
-        return reached_by_majority([self.request + 1, *[peer.answered for peer in self.peers.values() if peer.counts]])
+        """The highest request number that a majority has answered."""
+        answered = [peer.answered for peer in self.peers.values() if peer.counts]
+        return reached_by_majority([self.request + 1, *answered])
 
 
-Role = Follower | Candidate | Leader  # each has the `leader` of this term, if it knows one
+Role = Follower | Candidate | Leader  # each has the attribute `leader`: the leader of this term, or None
 
 
 # --- the state of the core ---
@@ -244,34 +263,37 @@ Role = Follower | Candidate | Leader  # each has the `leader` of this term, if i
 
 @value
 class Timing:
-    """The tunables in ticks."""
+    """Timeouts and intervals, in ticks."""
 
     election_min: int
     election_max: int
     heartbeat: int
-    turn_timeout: int
-    round_window: int
-    ack_timeout: int
-    sync_every: int = 1_000_000
-    retry: int = 500_000
+    turn_timeout: int  # how long a writer may stall before the leader takes its turn over
+    round_window: int  # how long a round waits for more messages
+    ack_timeout: int  # how long a client's request may make no progress before it is refused
+    sync_every: int = 1_000_000  # between fsyncs of the file
+    retry: int = 500_000  # before a forwarded message or a read request is sent again
 
     @classmethod
     def of(cls, config: NodeConfig) -> Timing:
-        """The timing that a node's config asks for."""
+        """Convert the milliseconds of a node's configuration to ticks."""
         tunables = config.tunables
-        milli = [
-            tunables.election_min_ms,
-            tunables.election_max_ms,
-            tunables.heartbeat_ms,
-            tunables.turn_timeout_ms,
-            tunables.round_window_ms,
-            tunables.ack_timeout_ms,
-        ]
-        return cls(*(round(value * 1000) for value in milli))
+        return cls(
+            election_min=round(tunables.election_min_ms * 1000),
+            election_max=round(tunables.election_max_ms * 1000),
+            heartbeat=round(tunables.heartbeat_ms * 1000),
+            turn_timeout=round(tunables.turn_timeout_ms * 1000),
+            round_window=round(tunables.round_window_ms * 1000),
+            ack_timeout=round(tunables.ack_timeout_ms * 1000),
+        )
 
 
 class Question(NamedTuple):
-    """What needs a current answer: the last number of a session, or `messages` before which a number seems to be missing."""
+    """A client's request that needs a linearizable read.
+
+    Without `messages`, it asks for the last number of `session`, or for the end of the log. With `messages`, these seem to
+    follow a gap, and are submitted again once this node is up to date.
+    """
 
     client: Any
     session: str
@@ -281,17 +303,16 @@ class Question(NamedTuple):
 
 @dataclass(slots=True)
 class Reads:
-    """This node's questions: not yet sent to the leader, sent, and confirmed by it.
-
-    Confirmed ones wait until this node knows that the round stored with them is in the file.
-    """
+    """This node's read queries, in three stages: not sent yet, sent to the leader, and confirmed by it."""
 
     waiting: list[Question] = field(default_factory=list)
     under_way: list[Question] = field(default_factory=list)
+    # (read index, queries): they are answered once this node knows that that round is in the file.
     confirmed: deque[tuple[int, list[Question]]] = field(default_factory=deque)
-    number: int = 0  # of the last request; begins with the time, so that a reply to a former life of the node answers nothing
-    term: int = 0  # in which it was sent
-    again: int = 0  # when it is repeated
+    # The number of the latest request. It starts at the current tick, so that a reply from before a restart matches nothing.
+    number: int = 0
+    term: int = 0  # the term in which that request was sent
+    again: int = 0  # when to send it again
 
     def __bool__(self) -> bool:
         return bool(self.waiting or self.under_way or self.confirmed)
@@ -299,36 +320,40 @@ class Reads:
 
 @value
 class Limits:
-    """How much a leader proposes at a time."""
+    """Limits on how much a leader proposes at a time."""
 
     rounds_in_flight: int = 4
     round_messages: int = 4096
-    writer_turns: int = 2  # a round with more turns for each writer, on average, is split (`rounds.split`)
+    writer_turns: int = 2  # a round is split if its writers would have more turns than this on average
 
 
 @dataclass(slots=True)
 class Seat:
-    """Who this node is to the members."""
+    """How the members know this node. A voter is a node id together with the id of its journal (invariant 76)."""
 
-    journal: bytes = ANY_JOURNAL  # the identity of its journal
-    is_new: bool = False  # it was no first member with this journal: it takes part in nothing before it is invited (rule 75)
+    journal: bytes = ANY_JOURNAL  # the id of this node's journal
+    is_new: bool = False  # not an initial member with this journal, so it takes no part until it is invited (invariant 75)
     is_invited: bool = False
-    is_stranger: bool = False  # the members know another journal in its seat: its disk was lost or exchanged (rule 84)
+    is_stranger: bool = False  # the members know another journal for this id: the disk was lost (invariant 84)
 
 
 @dataclass(slots=True)
 class Watermarks:
-    """The last round that has reached each stage."""
+    """The index of the last round that has reached each stage."""
 
-    persisted: int = 0  # it is in this node's journal
-    written: int = 0  # permission to write has gone through all its writers
-    copied: int = 0  # it is in this node's own copy of the file
-    answered: int = 0  # this node's clients have their answers
-    synced: int = 0  # it is fsynced in the file
+    persisted: int = 0  # fsynced in this node's journal
+    written: int = 0  # all its turns have been written
+    copied: int = 0  # in this node's own copy of the file
+    answered: int = 0  # this node's clients have been answered
+    synced: int = 0  # fsynced in the file
 
     @classmethod
     def at_start(cls, log: Log, synced: int, copied: int | None) -> Watermarks:
-        """Round `synced` was fsynced in the file. A node with a copy of its own has found it right up to round `copied`."""
+        """Return the watermarks of a node that has just started.
+
+        `synced` is the last round that was fsynced in the file. `copied` is the last round found intact in the node's own copy,
+        or None if the file is shared.
+        """
         written = min(synced, log.decided)
         in_file = written if copied is None else min(copied, written)
         return cls(persisted=log.last.index, written=written, copied=in_file, answered=in_file, synced=in_file)
@@ -336,59 +361,64 @@ class Watermarks:
 
 @dataclass(slots=True)
 class Progress:
-    """What this node knows of the cluster's progress (see `health`)."""
+    """What this node has observed of the cluster's progress. `health` uses it to detect a stall."""
 
+    started_at: int = 0  # when this node started
     leader_decided: int = 0  # the highest round that any leader has announced as decided
     awaited: int = 0  # the round that has to reach the file next
     awaited_since: int = 0
-    led_at: int = -(1 << 62)  # when it last knew a leader
-    unheard_at: int = -(1 << 62)  # when the leader last said that it does not hear this node
-    unheard_since: int = 0  # since when it has kept saying so
+    led_at: int = LONG_AGO  # when this node last knew a leader
+    unheard_at: int = LONG_AGO  # when the leader last signaled that it receives nothing from this node
+    unheard_since: int = 0  # since when it has kept doing so
 
 
 @dataclass(slots=True)
 class ElectionTimer:
-    """When this node stands for election, beside the deadline of its role."""
+    """The part of the election timer that outlives a role. The deadline itself belongs to the role."""
 
-    voted_at: int = -(1 << 62)
-    patience: int = 0  # how long it follows a silent leader; drawn for each leader
-    slack: int = 0  # how much longer than planned it waits for others; see `replication.on_persisted`
-    standing: bool | None = None  # with True after a handover: stand at the end of this step, unless a leader is heard in it
+    voted_at: int = LONG_AGO  # when this node last voted, for itself or for another
+    patience: int = 0  # the randomized election timeout, drawn once for each leader
+    slack: int = 0  # added to timeouts while this node's disk is slow; see `replication.on_persisted`
+    # Unless None, start an election at the end of this step. True if the leader has asked for it, False after a won pre-vote.
+    # Hearing from a leader in the same step cancels it.
+    standing: bool | None = None
 
 
 @dataclass(slots=True)
 class OwnTurns:
-    """This node as a writer."""
+    """This node's state as a writer of turns."""
 
-    last_turn: tuple[int, int, int, int] = (0, 0, 0, 0)  # term, round, attempt, turn
-    absent: dict[tuple[int, int, int], frozenset[NodeId]] = field(default_factory=dict)  # as named by the grants that it holds
-    early_grant: tuple[NodeId, Grant] | None = None  # one that came before its round, and its sender
-    unlogged: list[list[int]] = field(default_factory=list)  # written turns that the vote log does not have yet
-    reported_at: int = 0  # when it last told the leader how far a round is
+    last_turn: tuple[int, int, int, int] = (0, 0, 0, 0)  # (term, round, attempt, turn); grants up to it are duplicates
+    # `Grant.absent` of each write in progress, by (term, round, attempt). It is passed on with the next grant.
+    absent: dict[tuple[int, int, int], frozenset[NodeId]] = field(default_factory=dict)
+    early_grant: tuple[NodeId, Grant] | None = None  # (sender, grant) for a grant that arrived before its round
+    unlogged: list[list[int]] = field(default_factory=list)  # [turn, start, end] of written turns not yet in the vote log
+    reported_at: int = 0  # when it last reported progress to the leader
 
 
 @dataclass(slots=True)
 class PeerLinks:
-    """Whom this node listens to, and what the driver has said of the links to them."""
+    """The nodes that this node accepts messages from, and the state of the connections as the driver has reported it."""
 
-    seats: set[NodeId] = field(default_factory=set)  # all that it has ever heard of as members
+    seats: set[NodeId] = field(default_factory=set)  # every node that it has ever known as a member
     down: set[NodeId] = field(default_factory=set)
-    busy: set[NodeId] = field(default_factory=set)  # they take no more bulk data for now
-    levels: dict[NodeId, int] = field(default_factory=dict)  # the highest level of the log that each can follow
+    busy: set[NodeId] = field(default_factory=set)  # these connections take no more bulk data for now
+    levels: dict[NodeId, int] = field(default_factory=dict)  # the highest level of the log format that each peer supports
 
 
 @dataclass(slots=True)
 class Compaction:
-    """This node's checkpoints, and whether it forgets the rounds before them (see `compaction`)."""
+    """The state of log compaction: this node's checkpoints, and when to delete the rounds before them. See `compaction`."""
 
-    every: int = 16 * 1024 * 1024  # bytes of the file from one checkpoint to the next
+    every: int = 16 * 1024 * 1024  # bytes of the file between two checkpoints
     is_wanted: bool = False
-    checkpoints: tuple[Round, ...] = ()  # the rounds of the newest two
-    damaged: tuple[Stretch, ...] = ()  # what was wrong in its copy before the base when the node started
-    next_base: Round | None = None
-    checked: int = 0  # the round of a `CopyChecked` in this step
-    due: int = 0  # when to look after them: at this tick,
-    due_offset: int = 0  # or when the log has reached this byte of the file
+    checkpoints: tuple[Round, ...] = ()  # the rounds of the two newest checkpoints, the older one first
+    damaged: tuple[Stretch, ...] = ()  # the parts of its copy, before the log's base, that were found damaged at startup
+    next_base: Round | None = None  # the round up to which the log is to be deleted next
+    checked: int = 0  # the round of a `CopyChecked` input in this step
+    # The periodic checks run at this tick, or when the log reaches this file offset, whichever comes first.
+    due: int = 0
+    due_offset: int = 0
 
     @property
     def spare_bytes(self) -> int:
@@ -404,15 +434,15 @@ class CoreState:
     me: NodeId
     first: tuple[NodeId, ...]  # the members that the cluster started with
     policy: Policy
-    has_copy: bool  # each node has a copy of the file, instead of one that they share
+    has_copy: bool  # each node has its own copy of the file, instead of sharing one
     timing: Timing
     limits: Limits
-    draw: Callable[[int, int], int]
+    draw: Callable[[int, int], int]  # returns a random integer between its arguments
 
-    # Elections and members
+    # Elections and members. The first three are persistent: see `HardState`.
     term: int
     voted_for: NodeId | None
-    recovering: bool
+    recovering: bool  # the journal was damaged, and a leader has not refilled it yet
     role: Role
     seat: Seat
     election: ElectionTimer = field(default_factory=ElectionTimer)
@@ -425,13 +455,13 @@ class CoreState:
     turn_cache: dict[Digest, tuple[Turn, ...]] = field(default_factory=dict)
     compaction: Compaction = field(default_factory=Compaction)
     file: FileCare
-    file_error: str = ""  # of the file's disk, until it works again
-    seen_written: bool = False  # whether a round was reported as written since this node started
+    file_error: str = ""  # the last disk error on the file, until an operation succeeds again
+    seen_written: bool = False  # a round has been reported as written since this node started
 
     # Health
     progress: Progress = field(default_factory=Progress)
     damage: dict[tuple[str, int], Damage] = field(default_factory=dict)  # not repaired yet
-    handed_over_for: set[int] = field(default_factory=set)  # rounds that it could not send as the leader
+    handed_over_for: set[int] = field(default_factory=set)  # damaged rounds for which it has given up leadership
 
     # Clients
     intake: Intake
@@ -445,45 +475,54 @@ class CoreState:
 
     def __post_init__(self) -> None:
         assert self.seat.is_new or self.me in self.first
-        self.links.seats = {*self.first, *[member.seat for _, listed in self.log.lists for member in listed]}
+        self.links.seats = set(self.first)
+        for _, members in self.log.lists:
+            self.links.seats.update([member.seat for member in members])
 
     @property
     def members(self) -> tuple[Member, ...]:
-        """Who takes part, as the log says (rule 77), or as the cluster started."""
-        return self.log.members or tuple([Member(seat, ANY_JOURNAL, True) for seat in self.first])
+        """The current members: the newest list in the log, decided or not (invariant 77), or else the initial members."""
+        return self.log.members or tuple([Member(node, ANY_JOURNAL, True) for node in self.first])
 
     @property
     def nodes(self) -> tuple[NodeId, ...]:
-        """Those that vote: majorities are of them (rule 18)."""
-        return tuple([member.seat for member in self.log.members if member.voter]) if self.log.lists else self.first
+        """The ids of the members that vote. A majority is always a majority of these (invariant 18)."""
+        if not self.log.lists:
+            return self.first
+        return tuple([member.seat for member in self.log.members if member.voter])
 
     @property
     def peers(self) -> tuple[NodeId, ...]:
-        """All other members, learners too."""
-        seats = [member.seat for member in self.log.members] if self.log.lists else self.first
-        return tuple([seat for seat in seats if seat != self.me])
+        """The ids of all other members, including learners."""
+        if not self.log.lists:
+            return tuple([node for node in self.first if node != self.me])
+        return tuple([member.seat for member in self.log.members if member.seat != self.me])
 
     @property
     def leads(self) -> bool:
-        """Whether this node leads and has decided a round of its own term (rule 10)."""
+        """True if this node is the leader and has decided a round of its own term.
+
+        Before that, it cannot know how far the log is decided (invariant 10; section 8 of the Raft paper).
+        """
         return isinstance(self.role, Leader) and self.log.decided >= self.role.noop
 
     @property
     def in_file(self) -> int:
-        """The last round that clients of this node find in the file: in its own copy if it has one (rule 72)."""
+        """The last round that this node's clients can find in the file, or in its own copy if it has one (invariant 72)."""
         return self.upto.copied if self.has_copy else self.upto.written
 
     @property
     def keeps_file(self) -> bool:
-        """Whether this node looks after a file: its own copy, or, as the leader, the shared one."""
+        """True if this node is responsible for a file: its own copy, or the shared file if it is the leader."""
         return self.has_copy or isinstance(self.role, Leader)
 
     def turns(self, round_: Round) -> tuple[Turn, ...]:
-        """The turns of a round, computed once."""
+        """Return the turns of a round. The results for the last few rounds are cached."""
         turns = self.turn_cache.get(round_.digest)
         if turns is None:
             if len(self.turn_cache) >= 16:
-                del self.turn_cache[next(iter(self.turn_cache))]
+                oldest = next(iter(self.turn_cache))
+                del self.turn_cache[oldest]
             turns = self.turn_cache[round_.digest] = turns_of(round_)
         return turns
 
@@ -492,9 +531,9 @@ class CoreState:
         self.out.trace.append({"event": event, "term": self.term, **fields})
 
     def save(self) -> None:
-        """Owe the disk the term, the vote and the flag, before any message of this step leaves (rule 1)."""
+        """Have the term, the vote and `recovering` fsynced before any message of this step is sent (invariant 1)."""
         self.out.state.append(HardState(self.term, self.voted_for, self.recovering))
 
     def election_deadline(self) -> int:
-        """A fresh, drawn election deadline."""
+        """Return a new election deadline. It is randomized, so that split votes are rare (section 5.2 of the Raft paper)."""
         return self.now + self.draw(self.timing.election_min, self.timing.election_max)

@@ -1,6 +1,7 @@
-"""What goes into a step of the core, and what comes out of it.
+"""The inputs and the output of a step of the core.
 
-Time is integer ticks (microseconds) that the driver passes in; there is no clock here (rule 48).
+The core does no I/O. It lists what has to be done in an `Output`; the driver does it, and reports the results as inputs of a
+later step. Durations are in ticks (microseconds).
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, NamedTuple
 
-from node_runtime.core.intake import Answer
+from node_runtime.core.answers import Answer
 from node_runtime.core.search import Search
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import HardState, Member, Message, NodeId, PeerMessage, Round
@@ -20,18 +21,19 @@ from node_runtime.protocol.values import value
 
 
 class Received(NamedTuple):
-    """A peer's message arrived."""
+    """A message has arrived from a peer."""
 
     sender: NodeId
     message: PeerMessage
 
 
+# Faster than calling the class, because no Python code runs. It takes one tuple of all fields.
 new_received: Callable[[Iterable[Any]], Received] = partial(tuple.__new__, Received)
 
 
 @value
 class Submitted:
-    """Clients of this node sent messages; `client` is whatever the answer goes to."""
+    """A client has sent messages to this node. `client` is opaque to the core, and comes back with the answers."""
 
     messages: list[Message]
     client: Any
@@ -39,7 +41,7 @@ class Submitted:
 
 @value
 class Asked:
-    """A client of this node asks for the last number of a session; `client` is whatever the answer goes to."""
+    """A client asks for the last number of a session, or for the end of the log. `client` comes back with the answer."""
 
     session: str
     client: Any
@@ -47,9 +49,10 @@ class Asked:
 
 @value
 class Persisted:
-    """The journal holds everything up to this round: a pair, for the tail may have been replaced (rule 15).
+    """The journal has fsynced everything up to the round with this index and term.
 
-    This node stood still for `waited` ticks while its own disk took a term, a vote or rounds.
+    The term is needed because the end of the log may have been replaced in the meantime (invariant 15). `waited` is the number
+    of ticks for which the node was blocked while its disk stored a term, a vote or rounds.
     """
 
     index: int
@@ -59,7 +62,7 @@ class Persisted:
 
 @value
 class TurnDone:
-    """The result of a `WriteTurn`: it is in the file, the file was too `short` for it, or its disk had an `error`."""
+    """The result of a `WriteTurn`. It failed if the file was too `short` to reach its start, or the disk had an `error`."""
 
     write: WriteTurn
     short: bool = False
@@ -68,7 +71,7 @@ class TurnDone:
 
 @value
 class Copied:
-    """The result of a `Copy`: it is in the copy, the copy was too `short` for it, or its disk had an `error`."""
+    """The result of a `Copy`. It failed if the copy was too `short` to reach its start, or the disk had an `error`."""
 
     copy: Copy
     short: bool = False
@@ -77,9 +80,9 @@ class Copied:
 
 @value
 class Compared:
-    """The file holds the decided bytes of the rounds after `after` up to `index`; `changed` of them had to be repaired.
+    """The result of a `Compare`: the file now holds the rounds after `after`, up to round `index`.
 
-    `size` is the size of the whole file after that.
+    `changed` is roughly the number of bytes that had to be repaired, and `size` is the size of the whole file afterwards.
     """
 
     after: int
@@ -104,21 +107,21 @@ class FileFailed:
 
 @value
 class FileShort:
-    """The shared file is shorter than what was written, or another one: somebody truncated or replaced it."""
+    """The file is shorter than what was written, or is a different file: someone has truncated or replaced it."""
 
 
 @value
 class LinkChanged:
-    """The link to a peer came up or went down: a hint, never evidence."""
+    """The connection to a peer has come up or gone down. This is only a hint; safety never depends on it."""
 
     peer: NodeId
     up: bool
-    level: int = 0  # the highest that the peer can follow
+    level: int = 0  # the highest level of the log format that the peer supports
 
 
 @value
 class LinkBusy:
-    """Backpressure: the link to a peer takes no more bulk data for now (`busy`), or takes it again."""
+    """Backpressure: the connection to a peer takes no more bulk data for now (`busy`), or takes it again."""
 
     peer: NodeId
     busy: bool
@@ -126,7 +129,7 @@ class LinkBusy:
 
 @value
 class AddMember:
-    """The operator wants a new member in a seat that is free; `address` is where its node takes peers, `host:port`."""
+    """The operator asks to add a node with an unused id. `address` is its `host:port` for connections from peers."""
 
     seat: NodeId
     address: str
@@ -134,7 +137,7 @@ class AddMember:
 
 @value
 class RemoveMember:
-    """The operator wants a member to leave, or a new one not to join after all; its `key` is to open nothing any more."""
+    """The operator asks to remove a member, or to cancel adding one. `key`, if given, is revoked."""
 
     seat: NodeId
     key: bytes = b""
@@ -142,26 +145,26 @@ class RemoveMember:
 
 @value
 class HandOver:
-    """The operator wants this node to lead."""
+    """The operator asks to transfer leadership to the given node."""
 
     seat: NodeId
 
 
 @value
 class GoOn:
-    """The chores have more to do, or may have."""
+    """The background tasks may have more work to do."""
 
 
 @value
 class Checkpointed:
-    """A checkpoint was made; these are the rounds of the two newest."""
+    """A checkpoint has been written. `last_two` are the rounds of the two newest checkpoints."""
 
     last_two: tuple[Round, ...]
 
 
 @value
 class Fetched:
-    """Another node's checkpoint is on the disk, and this node's copy of the file is fsynced up to its round."""
+    """The result of a `CatchUp`: another node's checkpoint is on disk, and this node's copy is fsynced up to its round."""
 
     checkpoint: Checkpoint
     sessions: Iterable[bytes]
@@ -170,9 +173,9 @@ class Fetched:
 
 @value
 class LookedUp:
-    """The file has the messages that a search was missing, but other texts under the numbers in `conflicts`.
+    """The rest of a search has been compared with the file. `conflicts` are the numbers under which it has a different text.
 
-    With `is_unreadable`, the part of the file that has them is damaged, and nothing is known.
+    If `is_unreadable` is set, that part of the file is damaged and the result is unknown.
     """
 
     search: Search
@@ -182,18 +185,22 @@ class LookedUp:
 
 @value
 class CopyChecked:
-    """The result of a `CheckCopy`: just now, the checkpoint of this round and the copy up to it matched their hashes."""
+    """The result of a `CheckCopy`: the checkpoint of this round and the copy up to it have just matched their hashes."""
 
     round: int
 
 
-JOURNAL, CHECKPOINT, FILE = PARTS = "journal", "checkpoint", "file"
+# The values of `Damage.part`.
+JOURNAL = "journal"
+CHECKPOINT = "checkpoint"
+FILE = "file"
+PARTS = (JOURNAL, CHECKPOINT, FILE)
 
 
 class Damage(NamedTuple):
-    """What is damaged: rounds `start` to `end` of the journal, the checkpoint of that round, or bytes of the file.
+    """A damaged range: rounds `start` to `end` of the journal, the checkpoint of that round, or bytes of the file.
 
-    Round 0 of the journal stands for its metadata: term and vote, the watermark, the headers of segments.
+    Round 0 of the journal means its metadata: the term and vote, the watermark, or the header of a segment.
     """
 
     part: str
@@ -202,7 +209,7 @@ class Damage(NamedTuple):
 
     @property
     def key(self) -> tuple[str, int]:
-        """What identifies it. Its end may move while it waits for a repair."""
+        """The identity of this damage. It leaves out `end`, which may change before the repair."""
         return self.part, self.start
 
 
@@ -251,7 +258,7 @@ Input = (
 
 @value
 class WriteTurn:
-    """Write `data` at `start`: turns `turn` to `upto` of a round, all of this writer."""
+    """Write `data` at file offset `start`. It covers the turns `turn` to `upto` of a round, all of which this node writes."""
 
     term: int
     round: int
@@ -264,7 +271,7 @@ class WriteTurn:
 
 @value
 class Copy:
-    """Write `data` at `start` into this node's own copy of the file, which then holds every round up to `upto`."""
+    """Write `data` at offset `start` of this node's own copy of the file, which then holds every round up to `upto`."""
 
     upto: int
     start: int
@@ -273,9 +280,10 @@ class Copy:
 
 @value
 class Compare:
-    """Write the rounds after `after`, up to round `upto` at most, into the file again, and report what differed.
+    """Rewrite the rounds after `after`, at most up to round `upto`, and report how much of the file differed.
 
-    `reopen`: on a new descriptor (rule 60). `scrub`: only a small piece, and only what differs.
+    With `reopen`, open the file again first, because the kernel reports a failed write-back only once per descriptor
+    (invariant 60). With `scrub`, check only a small chunk and write only what differs.
     """
 
     after: int
@@ -286,40 +294,62 @@ class Compare:
 
 @value
 class CatchUp:
-    """Fetch the checkpoint of this round or a later one, and the file up to there; then feed `Fetched`."""
+    """Fetch the checkpoint of this round or a later one, and the file up to there. The result is `Fetched`."""
 
     round: int
 
 
 @value
 class CheckCopy:
-    """Check, and repair if necessary, everything that is to replace the rounds up to this one; then feed `CopyChecked`."""
+    """Verify, and if necessary repair, the checkpoint and the copy up to this round. The result is `CopyChecked`."""
 
     round: int
 
 
-# What is `Received` belongs to a transfer; a `Search` goes on in the file.
+# Slow work that the driver does between steps. Here, `Received` is a message of a checkpoint transfer, and a `Search` is one
+# that has to continue in the file.
 Chore = GoOn | CatchUp | CheckCopy | Received | Search
 
 
 @value
 class Output:
-    """What the driver has to do after a step, in the order of the fields."""
+    """What the driver has to do after a step, like `Ready` in etcd's raft package.
 
-    contacts: list[Member] = field(default_factory=list)  # connect to those that are new
-    state: list[HardState] = field(default_factory=list)  # fsync the newest before anything below
-    early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: rests on no round of this step (rule 8)
-    bulk: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # the same, where nothing else waits behind it
-    install: list[int] = field(default_factory=list)  # let the journal begin with the fetched checkpoint of this round
-    rounds: list[Round] = field(default_factory=list)  # replace what follows the first one's parent; fsync; feed `Persisted`
-    replies: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)  # send: may rest on the rounds above
-    copies: list[Copy] = field(default_factory=list)  # pwrite; then feed `Copied`
-    writes: list[WriteTurn] = field(default_factory=list)  # pwrite, in order; then feed `TurnDone`
-    compare: list[Compare] = field(default_factory=list)  # compare and repair; then feed `Compared`
-    answers: list[Answer] = field(default_factory=list)  # to clients, in order
-    sync: list[int] = field(default_factory=list)  # fsync the shared file some time; then feed `FileSynced`
-    check: list[int] = field(default_factory=list)  # feed `FileShort` if the shared file is shorter than this
-    compact: list[int] = field(default_factory=list)  # let the journal begin with its own checkpoint of this round
-    trace: list[dict[str, Any]] = field(default_factory=list)  # to the vote log
-    chores: list[Chore] = field(default_factory=list)  # work on checkpoints for a moment; their events come after the step's
-    foreign: list[int] = field(default_factory=list)  # end the process: somebody else wrote the file from this byte on
+    The fields MUST be carried out in the order in which they are declared. That order is what puts a vote or a round on disk
+    before any message that depends on it is sent (invariant 1).
+    """
+
+    # Members to connect to, unless they are connected already.
+    contacts: list[Member] = field(default_factory=list)
+    # The term and vote. The last entry must be fsynced BEFORE anything below is done.
+    state: list[HardState] = field(default_factory=list)
+    # Messages that do not depend on `rounds` being on disk, so they are sent before the fsync (invariant 8).
+    early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)
+    # Like `early`, but large. They use a separate connection, so that they delay no heartbeat (invariant 63).
+    bulk: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)
+    # Replace the journal with the fetched checkpoint of this round.
+    install: list[int] = field(default_factory=list)
+    # Rounds to store in the journal and fsync. They replace whatever follows the first one's parent. Result: `Persisted`.
+    rounds: list[Round] = field(default_factory=list)
+    # Messages to send AFTER `rounds` are on disk.
+    replies: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)
+    # Writes to this node's copy of the file. Result: `Copied`.
+    copies: list[Copy] = field(default_factory=list)
+    # Turns to write to the file, in order. Result: `TurnDone`.
+    writes: list[WriteTurn] = field(default_factory=list)
+    # Parts of the file to compare with the log and repair. Result: `Compared`.
+    compare: list[Compare] = field(default_factory=list)
+    # Answers to send to clients, in order.
+    answers: list[Answer] = field(default_factory=list)
+    # Fsync the file, which holds the rounds up to this one. It need not happen at once. Result: `FileSynced`.
+    sync: list[int] = field(default_factory=list)
+    # Check that the file has at least this size. Result, if it does not: `FileShort`.
+    check: list[int] = field(default_factory=list)
+    # Delete the journal up to this node's own checkpoint of this round.
+    compact: list[int] = field(default_factory=list)
+    # Events for the vote log.
+    trace: list[dict[str, Any]] = field(default_factory=list)
+    # Background tasks, each to be run for a short while. Their events are logged after those of the step.
+    chores: list[Chore] = field(default_factory=list)
+    # End the process, because another program has written to the file from this offset on.
+    foreign: list[int] = field(default_factory=list)

@@ -1,27 +1,29 @@
-"""Turns: how permission to write passes from writer to writer, and what the leader does when a writer stalls.
+"""Turns: how the permission to write a decided round passes from writer to writer, and what happens when a writer stalls.
 
-The leader grants the first turn of a decided round; each writer writes its turn and passes the permission on; the
-last one reports to the leader, which starts the next round. Who writes next follows from the round itself and from
-the nodes that the grant names as absent. Whatever happens, only decided bytes are written, each at its place, so a
-writer whose grant was superseded does no harm (rules 39 to 44).
+The leader grants the first turn of a decided round. Each writer writes its turn and grants the next one. The last writer
+reports to the leader, which then starts the next round. The order of writers follows from the round itself, except that the
+leader writes the turns of nodes that the grant lists as absent.
 
-Where each node has a copy of the file, a turn also lets its writer write all that comes before it, and the last writer's
-report lets everybody write the round (rule 71).
+Safety does not depend on any of this. Only decided bytes are written, each at its fixed offset, so a writer with an outdated
+grant can only repeat what is already there (invariants 39 to 44).
+
+If each node has its own copy of the file, a turn also lets its writer write everything before it, and the last writer's report
+lets all nodes write the round (invariant 71).
 """
 
 from __future__ import annotations
 
 from operator import attrgetter
 
-from node_runtime.core import upkeep
+from node_runtime.core import settlement, upkeep
 from node_runtime.core.rounds import turn_bytes
 from node_runtime.core.state import Chain, CoreState, FileState, Leader
 from node_runtime.core.steps import TurnDone, WriteTurn
 from node_runtime.protocol.messages import Grant, NodeId, Policy, Round, Turn, TurnRefused, Written
 from node_runtime.protocol.votelog import MAX_TURNS
 
-REPORTS_PER_TIMEOUT = 8
-FAR_BEHIND = 16
+REPORTS_PER_TIMEOUT = 8  # how often, per turn timeout, a writer reports progress to the leader
+FAR_BEHIND = 16  # a node that lacks more rounds than this counts as absent
 _writer_of = attrgetter("writer")
 
 
@@ -29,31 +31,32 @@ _writer_of = attrgetter("writer")
 
 
 def lead_on(core: CoreState, leader: Leader) -> None:
-    """Start the turns of the next decided round, and watch the clock, while the shared file is known to be right."""
+    """Take over a turn that has timed out, and start writing the next decided round. If needed, repair the file first."""
     if core.file.state is not FileState.GOOD:
         upkeep.restore(core)
         return
     if leader.chain is not None and core.now - leader.chain.progress >= core.timing.turn_timeout:
-        _reassign(core, leader, leader.chain)
+        _on_turn_timeout(core, leader, leader.chain)
     while leader.chain is None and core.upto.written < core.log.decided:
         round_ = core.log.round(core.upto.written + 1)
         if round_.size:
-            _start(core, leader, round_)
+            _start_round(core, leader, round_)
         else:
             core.upto.written = round_.index
 
 
 def on_written(core: CoreState, _: NodeId, written: Written) -> None:
-    """A writer's report; it proves that the round is decided, to whoever holds the same one."""
+    """Handle a writer's progress report. It also tells a follower that holds the same round that the round is decided."""
     if same_round(core, written.round, written.digest) is None:
         return
-    leader = core.role
-    if isinstance(leader, Leader):
-        chain = leader.chain
+    role = core.role
+    if isinstance(role, Leader):
+        chain = role.chain
         if chain is not None and chain.round == written.round and written.turn >= chain.turn:
-            chain.turn, chain.progress = written.turn + 1, core.now
+            chain.turn = written.turn + 1
+            chain.progress = core.now
             if written.last:
-                _finish(core, leader, chain)
+                _finish_round(core, role, chain)
         return
     if written.round > core.log.decided:
         core.log.decide(written.round)
@@ -63,7 +66,7 @@ def on_written(core: CoreState, _: NodeId, written: Written) -> None:
 
 
 def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
-    """A writer cannot take its turn: the leader writes the rest of the round, or repairs a file that is too short."""
+    """Handle a writer's refusal: repair the file if it is too short, or else write the rest of the round on the leader."""
     leader = core.role
     if not isinstance(leader, Leader) or leader.chain is None or leader.chain.round != refused.round:
         return
@@ -71,17 +74,22 @@ def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
         upkeep.check(core)
         return
     leader.absent_until[sender] = core.now + 4 * core.timing.turn_timeout
-    _take_over(core, leader.chain, f"node {sender} cannot write it")
+    _take_over_turns(core, leader.chain, f"node {sender} cannot write it")
 
 
-def _start(core: CoreState, leader: Leader, round_: Round) -> None:
-    absent = _absent(core, leader, round_)
-    leader.chain = Chain(round_.index, 0, 0, core.now, core.now, helped=bool(absent))
-    _grant(core, round_, leader.chain, absent, "")
+def _start_round(core: CoreState, leader: Leader, round_: Round) -> None:
+    """Grant the first turn of a decided round."""
+    absent = _absent_nodes(core, leader, round_)
+    leader.chain = Chain(round_.index, attempt=0, turn=0, started=core.now, progress=core.now, helped=bool(absent))
+    _grant_current_turn(core, round_, leader.chain, absent, "")
 
 
-def _reassign(core: CoreState, leader: Leader, chain: Chain) -> None:
-    """Give a stalled turn to the leader itself, with all later ones of the round."""
+def _on_turn_timeout(core: CoreState, leader: Leader, chain: Chain) -> None:
+    """Take over a stalled round, and try to find out which writer has stalled.
+
+    Writers report only now and then, so after a first timeout the leader does not know who had the turn. For a while it relays
+    every turn itself. A timeout during that time identifies the writer, which then counts as absent.
+    """
     waited = core.now - chain.progress
     round_ = core.log.round(chain.round)
     stalled = core.turns(round_)[chain.turn]
@@ -90,78 +98,83 @@ def _reassign(core: CoreState, leader: Leader, chain: Chain) -> None:
     if core.now < leader.relay_until:
         leader.absent_until[stalled.writer] = core.now + 16 * core.timing.turn_timeout
     leader.relay_until = core.now + 8 * core.timing.turn_timeout
-    _take_over(core, chain, "timeout")
+    _take_over_turns(core, chain, "timeout")
 
 
-def _take_over(core: CoreState, chain: Chain, reason: str) -> None:
+def _take_over_turns(core: CoreState, chain: Chain, reason: str) -> None:
+    """Start a new attempt, in which the leader writes all remaining turns of the round."""
     chain.attempt += 1
     chain.helped = True
     chain.progress = core.now
     round_ = core.log.round(chain.round)
-    _grant(core, round_, chain, frozenset((*core.peers, *round_.nodes)) - {core.me}, reason)
+    all_others = frozenset((*core.peers, *round_.nodes)) - {core.me}
+    _grant_current_turn(core, round_, chain, all_others, reason)
 
 
-def _grant(core: CoreState, round_: Round, chain: Chain, absent: frozenset[NodeId], reason: str) -> None:
-    """Grant the chain's current turn, and with it all later ones."""
+def _grant_current_turn(core: CoreState, round_: Round, chain: Chain, absent: frozenset[NodeId], reason: str) -> None:
+    """Log and send the grant for the chain's current turn. Its writer passes the later turns on."""
     turns = core.turns(round_)
-    rest = turns[chain.turn :]
-    shown = [[each.writer, each.last - each.first, each.start, each.end] for each in rest[:MAX_TURNS]]
+    remaining = turns[chain.turn :]
+    logged = [[turn.writer, turn.last - turn.first, turn.start, turn.end] for turn in remaining[:MAX_TURNS]]
     core.trace(
         "grant",
         round=round_.index,
         turn=chain.turn,
         attempt=chain.attempt,
-        turns=shown,
-        more=len(rest) - len(shown),
+        turns=logged,
+        more=len(remaining) - len(logged),
         absent=sorted(absent),
         reason=reason,
     )
     give(core, round_, turns, Grant(core.term, round_.index, round_.digest, chain.turn, chain.attempt, absent))
 
 
-def _gone(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]:
-    """Writers of a round that are no members any more."""
-    return frozenset(round_.nodes) - leader.peers.keys() - {core.me} if core.log.lists else frozenset()
+def _removed_writers(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]:
+    """Return the writers of a round that are no longer members."""
+    if not core.log.lists:
+        return frozenset()
+    return frozenset(round_.nodes) - leader.peers.keys() - {core.me}
 
 
-def _absent(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]:
-    """Nodes whose turns the leader writes: unreachable, far behind, silent, found stalling, or no members any more.
-
-    After a stall whose writer is not known, each writer in turn answers to the leader (all others are "absent" to
-    it), which finds the one that stalls.
-    """
-    silent = core.timing.election_min // 2
+def _absent_nodes(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]:
+    """Return the nodes whose turns the leader writes: disconnected, far behind, silent, known to stall, or removed."""
+    max_silence = core.timing.election_min // 2
     absent = [
         peer
         for peer, progress in leader.peers.items()
         if not progress.up
         or progress.match + FAR_BEHIND < round_.index
-        or core.now - progress.heard > silent
+        or core.now - progress.heard > max_silence
         or core.now < leader.absent_until.get(peer, 0)
     ]
-    return frozenset(absent) | _gone(core, leader, round_)
+    return frozenset(absent) | _removed_writers(core, leader, round_)
 
 
-def _finish(core: CoreState, leader: Leader, chain: Chain) -> None:
+def _finish_round(core: CoreState, leader: Leader, chain: Chain) -> None:
+    """Record that all turns of a round are written."""
     leader.chain = None
     core.upto.written = max(core.upto.written, chain.round)
     core.seen_written = True
     if chain.helped and not core.has_copy:
-        _tell_all(core, chain)
-    times = leader.ballots.pop(chain.round, None)
-    if times is not None:
-        late = dict(list(times.votes.items())[times.counted :])
+        _announce_written(core, chain)
+    proposal = leader.ballots.pop(chain.round, None)
+    if proposal is not None:
+        votes = list(proposal.votes.items())
+        late_votes = dict(votes[proposal.counted :])
         round_ = core.log.round(chain.round)
-        core.waits.add(core.now - times.started, round_.count)
-        core.trace("written", round=chain.round, position=round_.end, late=late, took_us=core.now - times.started)
-    for index in [index for index in leader.ballots if index < chain.round]:
+        duration = core.now - proposal.started
+        core.waits.add(duration, round_.count)
+        core.trace("written", round=chain.round, position=round_.end, late=late_votes, took_us=duration)
+    earlier_rounds = [index for index in leader.ballots if index < chain.round]
+    for index in earlier_rounds:
         del leader.ballots[index]
 
 
-def _tell_all(core: CoreState, chain: Chain) -> None:
-    """The leader wrote for others: they cannot know from a turn of their own that their clients may be answered.
+def _announce_written(core: CoreState, chain: Chain) -> None:
+    """Tell all peers that a round is written.
 
-    With copies, the last writer has report everybody.
+    A node normally learns from its own turn that it can answer its clients, so this is needed when the leader has written turns
+    of others. With copies it is not, because the last writer tells every node.
     """
     digest = core.log.round(chain.round).digest
     report = Written(core.term, chain.round, digest, chain.turn, chain.attempt, last=True)
@@ -172,36 +185,43 @@ def _tell_all(core: CoreState, chain: Chain) -> None:
 
 
 def same_round(core: CoreState, index: int, digest: bytes) -> Round | None:
-    """The round that a peer names, if this node holds the same one."""
-    round_ = core.log.round_if_sound(index) if core.log.base.index < index <= core.log.last.index else None
-    return round_ if round_ is not None and round_.digest == digest else None
+    """Return this node's round with the given index and digest, or None if it has no such round or cannot read it."""
+    if not core.log.base.index < index <= core.log.last.index:
+        return None
+    round_ = core.log.round_if_sound(index)
+    if round_ is None or round_.digest != digest:
+        return None
+    return round_
 
 
 def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
-    """A turn was granted: write it if the grant is of the current term (rule 42) and this node holds the round."""
+    """Write the granted turn if this node holds the round. The caller has checked that the term is current (invariant 42)."""
     leader = core.role.leader
     if leader is None:
         return
     if grant.round > core.log.last.index:
-        core.writer.early_grant = (sender, grant)  # the ballot with the round comes on another connection and may arrive later
+        # The ballot with this round travels on another connection, and may still arrive.
+        core.writer.early_grant = (sender, grant)
         return
-    round_ = core.log.round_if_sound(grant.round) if grant.round > core.log.base.index else None
+    round_ = None
+    if grant.round > core.log.base.index:
+        round_ = core.log.round_if_sound(grant.round)
     if round_ is None or round_.digest != grant.digest:
-        _refuse(core, leader, grant, short=False)
+        _refuse_turn(core, leader, grant, short=False)
         return
-    if grant.round > core.log.decided:  # only decided rounds are granted
-        core.log.decide(grant.round)
+    if grant.round > core.log.decided:
+        core.log.decide(grant.round)  # only decided rounds are granted
     turns = core.turns(round_)
     if grant.turn >= len(turns):
         return
     if isinstance(core.role, Leader):
-        _relay(core, core.role, round_, turns, grant)
+        _relay_grant(core, core.role, round_, turns, grant)
     elif (grant.term, grant.round, grant.attempt, grant.turn) > core.writer.last_turn:
-        _perform(core, round_, turns, grant, leader)
+        _write_turn(core, round_, turns, grant, leader)
 
 
 def unpark(core: CoreState) -> None:
-    """A grant that came before its round is taken up when the round is here; one of an older term is forgotten."""
+    """Handle a grant that arrived before its round, if the round is here now. Drop it if the term has changed."""
     assert core.writer.early_grant is not None
     sender, grant = core.writer.early_grant
     if grant.term != core.term:
@@ -212,118 +232,138 @@ def unpark(core: CoreState) -> None:
 
 
 def on_turn_done(core: CoreState, done: TurnDone) -> None:
-    """A turn is in the file: answer the clients whose messages it held and pass the permission on."""
+    """Handle the result of writing a turn: answer the clients whose messages it held, report it, and grant the next turn."""
     write = done.write
     if done.error:
         upkeep.on_failed(core, done.error)
     elif core.file_error and not core.keeps_file:
         upkeep.works(core)
-    key = (write.term, write.round, write.attempt)
-    absent = core.writer.absent.pop(key, frozenset())
+    absent = core.writer.absent.pop((write.term, write.round, write.attempt), frozenset())
     leader = core.role.leader
     if write.term != core.term or leader is None:
         return
     if done.short or done.error or write.round <= core.log.base.index:
-        _refuse(core, leader, write, short=done.short)
+        _refuse_turn(core, leader, write, short=done.short)
         return
+
     round_ = core.log.round(write.round)
     turns = core.turns(round_)
-    last = write.upto + 1 == len(turns)
-    if last and core.file.state is FileState.GOOD:
+    next_turn = write.upto + 1
+    is_last = next_turn == len(turns)
+    end = write.start + len(write.data)
+    if is_last and core.file.state is FileState.GOOD:
         core.upto.copied = max(core.upto.copied, round_.index)
-    core.writer.unlogged.append([write.turn, write.start, write.start + len(write.data)])
-    if core.intake.count and not last:
-        core.intake.settle(round_, turns[write.upto].last, core.now)
-    _report(core, leader, round_, write, last=last)
-    if len(core.writer.unlogged) >= MAX_TURNS or core.me not in map(_writer_of, turns[write.upto + 1 :]):
-        position = write.start + len(write.data)
-        core.trace("turn", round=round_.index, attempt=write.attempt, turns=core.writer.unlogged, position=position)
+    core.writer.unlogged.append([write.turn, write.start, end])
+    if core.intake.count and not is_last:
+        settlement.settle_round(core.intake, round_, turns[write.upto].last, core.now)
+    _report_written(core, leader, round_, write, is_last=is_last)
+
+    # All turns that this node writes in a round are logged as one event, unless there are too many.
+    has_later_turn = core.me in map(_writer_of, turns[next_turn:])
+    if len(core.writer.unlogged) >= MAX_TURNS or not has_later_turn:
+        core.trace("turn", round=round_.index, attempt=write.attempt, turns=core.writer.unlogged, position=end)
         core.writer.unlogged = []
-    if not last:
-        give(core, round_, turns, Grant(write.term, write.round, round_.digest, write.upto + 1, write.attempt, absent))
+    if not is_last:
+        give(core, round_, turns, Grant(write.term, write.round, round_.digest, next_turn, write.attempt, absent))
 
 
 def give(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
-    """Hand a turn to whoever writes it: the node whose messages it holds, or the leader for one that is absent."""
+    """Pass a grant to the turn's writer, or to the leader if that writer is absent. If that is this node, write the turn."""
     leader = core.role.leader
     assert leader is not None
     writer = turns[grant.turn].writer
     if writer in grant.absent:
         writer = leader
     if isinstance(core.role, Leader) and core.now < core.role.relay_until and writer != core.me:
-        others = frozenset((core.me, *core.peers, *round_.nodes))
-        grant = Grant(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, others - {writer})
+        # Mark all other nodes as absent, so that the writer hands the next turn back to the leader.
+        all_nodes = frozenset((core.me, *core.peers, *round_.nodes))
+        grant = Grant(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, all_nodes - {writer})
     if writer == core.me:
-        _perform(core, round_, turns, grant, leader)
+        _write_turn(core, round_, turns, grant, leader)
     else:
         core.out.replies.append((writer, grant))
 
 
 def settle(core: CoreState) -> None:
-    """Answer clients for all rounds that are decided and in the file by now, and let go of old ones."""
-    upto = min(core.upto.written, core.log.decided)
-    answerable = min(core.in_file, upto)
+    """Answer the clients of all rounds that are now decided and in the file, and drop old rounds from memory."""
+    written = min(core.upto.written, core.log.decided)
+    answerable = min(core.in_file, written)
     while core.upto.answered < answerable:
         core.upto.answered += 1
         if core.intake.count:
             round_ = core.log.round(core.upto.answered)
-            core.intake.settle(round_, round_.count, core.now)
-    # A copy that cannot be written for long must not keep everything in memory.
-    done = max(core.upto.answered, upto - upkeep.AT_ONCE)
-    core.log.trim(min(done, core.upto.persisted) + 1)  # what is forgotten here can be read back from the journal
+            settlement.settle_round(core.intake, round_, round_.count, core.now)
+    # If this node's copy cannot be written for a long time, its unanswered rounds must not pile up in memory.
+    droppable = max(core.upto.answered, written - upkeep.AT_ONCE)
+    # Only rounds that can be read back from the journal are dropped.
+    core.log.trim(min(droppable, core.upto.persisted) + 1)
 
 
-def _relay(core: CoreState, leader: Leader, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
-    """The permission came back to the leader: write for the absent node, or pass it to the next writer."""
+def _relay_grant(core: CoreState, leader: Leader, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
+    """Handle a grant that has come back to the leader: write the turn of an absent node, or pass the grant to its writer."""
     chain = leader.chain
     if chain is None or (grant.round, grant.attempt) != (chain.round, chain.attempt) or grant.turn < chain.turn:
         return
-    chain.turn, chain.progress = grant.turn, core.now
-    absent = _absent(core, leader, round_)
+    chain.turn = grant.turn
+    chain.progress = core.now
+    absent = _absent_nodes(core, leader, round_)
     give(core, round_, turns, Grant(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, absent))
 
 
-def _perform(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant, leader: NodeId) -> None:
-    """Order the write of a turn, together with the neighbouring turns that are this node's to write too."""
-    upto = grant.turn
-    while upto + 1 < len(turns):
-        writer = turns[upto + 1].writer
-        if (leader if writer in grant.absent else writer) != core.me:
+def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant, leader: NodeId) -> None:
+    """Have the driver write the granted turn, together with the directly following turns that also fall to this node."""
+    last_turn = grant.turn
+    while last_turn + 1 < len(turns):
+        writer = turns[last_turn + 1].writer
+        if writer in grant.absent:
+            writer = leader
+        if writer != core.me:
             break
-        upto += 1
-    start, end = turns[grant.turn].start, turns[upto].end
-    if core.has_copy and not upkeep.fill(core, round_.index - 1, turn_bytes(round_, round_.offset, start)):
-        _refuse(core, leader, grant, short=False)
-        return
-    if core.writer.last_turn[:2] != (grant.term, grant.round):
+        last_turn += 1
+    start = turns[grant.turn].start
+    end = turns[last_turn].end
+
+    if core.has_copy:
+        # A copy must not have holes, so everything before the turn is written first.
+        earlier_turns = turn_bytes(round_, round_.offset, start)
+        if not upkeep.fill(core, round_.index - 1, earlier_turns):
+            _refuse_turn(core, leader, grant, short=False)
+            return
+    is_new_round = core.writer.last_turn[:2] != (grant.term, grant.round)
+    if is_new_round:
         core.writer.unlogged = []
-    core.writer.last_turn = (grant.term, grant.round, grant.attempt, upto)
+    core.writer.last_turn = (grant.term, grant.round, grant.attempt, last_turn)
     core.writer.absent[(grant.term, grant.round, grant.attempt)] = grant.absent
     data = turn_bytes(round_, start, end)
-    core.out.writes.append(WriteTurn(grant.term, grant.round, grant.turn, upto, grant.attempt, start, data))
+    core.out.writes.append(WriteTurn(grant.term, grant.round, grant.turn, last_turn, grant.attempt, start, data))
 
 
-def _refuse(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, short: bool) -> None:
-    if short and core.has_copy:  # nobody else can repair it
+def _refuse_turn(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, short: bool) -> None:
+    """Tell the leader that this node cannot write a turn. If this node is the leader, check the file instead."""
+    if short and core.has_copy:
+        # The leader cannot repair this node's copy.
         upkeep.check(core)
         short = False
-    refused = TurnRefused(turn.term, turn.round, turn.turn, turn.attempt, short)
     if leader == core.me:
         upkeep.check(core)
     else:
-        core.out.replies.append((leader, refused))
+        core.out.replies.append((leader, TurnRefused(turn.term, turn.round, turn.turn, turn.attempt, short)))
 
 
-def _report(core: CoreState, leader: NodeId, round_: Round, write: WriteTurn, *, last: bool) -> None:
-    """Tell the leader that the round is written, or now and then how far it is; a winner tells everybody."""
-    is_due = last or core.now - core.writer.reported_at > core.timing.turn_timeout // REPORTS_PER_TIMEOUT
+def _report_written(core: CoreState, leader: NodeId, round_: Round, write: WriteTurn, *, is_last: bool) -> None:
+    """Report a written turn to the leader: always after the last turn of a round, and otherwise only now and then.
+
+    With `Policy.WINNER` or with copies, the report of the last turn goes to all nodes.
+    """
+    interval = core.timing.turn_timeout // REPORTS_PER_TIMEOUT
+    is_due = is_last or core.now - core.writer.reported_at > interval
     if leader != core.me and not is_due:
         return
-    written = Written(write.term, write.round, round_.digest, write.upto, write.attempt, last)
-    if last or leader == core.me:
+    written = Written(write.term, write.round, round_.digest, write.upto, write.attempt, is_last)
+    if is_last or leader == core.me:
         on_written(core, core.me, written)
     if leader != core.me:
         core.writer.reported_at = core.now
         core.out.replies.append((leader, written))
-    if last and (round_.policy is Policy.WINNER or core.has_copy):
+    if is_last and (round_.policy is Policy.WINNER or core.has_copy):
         core.out.replies.extend([(peer, written) for peer in core.peers if peer != leader])

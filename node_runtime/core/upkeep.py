@@ -1,12 +1,12 @@
-"""How a file is looked after: compare it with the log, fsync it, and start over when its disk fails.
+"""Keeps the file correct: compares it with the log, repairs and fsyncs it, and retries after disk errors.
 
-Where the nodes share one file, that is the leader's work; where each has a copy of its own, every node does the same for
-its copy.
+If the nodes share one file, the leader does this. If each node has its own copy, each does it for that copy.
 
-A new leader grants no turn before every decided round is in its file. It writes everything since the last fsync that is
-known to have succeeded once more, on a new descriptor: after a failed write-back the kernel may show bytes that never
-reached the disk, and it reports the failure only once to each descriptor (rules 44, 45, 60). An error is no reason to end
-the process: the node tries again, less and less often, and lets another node lead if its own access stays broken.
+A new leader grants no turn until every decided round is in its file. It reopens the file and rewrites everything since the last
+fsync that is known to have succeeded. Reading would not be enough: after a failed write-back the kernel may return bytes that
+never reached the disk, and it reports the failure only once per descriptor (invariants 44, 45 and 60).
+
+A disk error does not end the process. The node retries with exponential backoff, and a leader steps down if the errors persist.
 """
 
 from __future__ import annotations
@@ -17,104 +17,126 @@ from node_runtime.core.state import CoreState, FileState, Leader
 from node_runtime.core.steps import FILE, Compare, Compared, Copied, Copy, Damage, FileSynced
 from node_runtime.protocol.round_codec import rendered
 
-RETRY_FIRST = 50_000
-RETRY_MOST = 2_000_000
-RESIGN_AFTER = 3_000_000
-AT_ONCE = 16  # rounds that a copy takes in one write; if it lacks more, it is compared part by part
+MIN_RETRY_DELAY = 50_000  # ticks
+MAX_RETRY_DELAY = 2_000_000
+RESIGN_AFTER = 3_000_000  # ticks of disk errors after which a leader steps down
+AT_ONCE = 16  # rounds per write to a copy; a copy that lacks more is repaired chunk by chunk, with `Compare`
 
 
 def restore(core: CoreState) -> None:
-    """Take the next step towards a file that is known to hold every round that belongs there."""
-    care, leader = core.file, core.role
-    if care.state is FileState.UNCHECKED and core.now >= care.due:
-        if core.leads or not isinstance(leader, Leader):
-            _compare(core, core.upto.synced, reopen=True)
-    elif care.state is FileState.DOUBTED and isinstance(leader, Leader) and leader.confirmed >= care.question:
+    """Take the next step with a file that is not known to be good: start comparing it, or report a foreign writer."""
+    file = core.file
+    role = core.role
+    if file.state is FileState.UNCHECKED and core.now >= file.due:
+        # A new leader has to wait for its no-op, because only then does it know which rounds are decided.
+        if core.leads or not isinstance(role, Leader):
+            _start_compare(core, core.upto.synced, reopen=True)
+    elif file.state is FileState.TOO_LONG and isinstance(role, Leader) and role.confirmed >= file.question:
+        # There is no newer leader, so the extra bytes come from outside the cluster.
         core.out.foreign.append(core.log.round(core.upto.written).end)
 
 
-def _compare(core: CoreState, after: int, *, reopen: bool) -> None:
+def _start_compare(core: CoreState, after: int, *, reopen: bool) -> None:
+    """Have the driver compare and repair the file from round `after + 1` on."""
     core.file.state = FileState.COMPARING
-    core.out.compare[:] = [Compare(after, _permitted(core), reopen)]
+    core.out.compare[:] = [Compare(after, _last_writable_round(core), reopen)]
 
 
-def _permitted(core: CoreState) -> int:
-    """The last round that this node may write without a turn: a leader all that is decided, others what was written."""
-    decided = core.log.decided
-    return decided if isinstance(core.role, Leader) else min(core.upto.written, decided)
+def _last_writable_round(core: CoreState) -> int:
+    """Return the last round that this node may write without a turn: any decided one on the leader, else only written ones."""
+    if isinstance(core.role, Leader):
+        return core.log.decided
+    return min(core.upto.written, core.log.decided)
 
 
 def check(core: CoreState) -> None:
-    """The file is shorter than before, because somebody truncated it: compare it again."""
+    """Have the file compared again, for example because someone has truncated it."""
     if core.file.state is FileState.GOOD:
-        _doubt(core, core.now)
+        _mark_unchecked(core, core.now)
 
 
-def _doubt(core: CoreState, due: int) -> None:
-    core.file.state, core.file.due = FileState.UNCHECKED, due
+def _mark_unchecked(core: CoreState, compare_at: int) -> None:
+    """Schedule a comparison of the file. A leader abandons the round that is being written; the repair will write it."""
+    core.file.state = FileState.UNCHECKED
+    core.file.due = compare_at
     if isinstance(core.role, Leader):
         core.role.chain = None
 
 
 def on_compared(core: CoreState, compared: Compared) -> None:
-    """The file holds all rounds up to `compared.index`; once these are all that belong there, turns are granted and taken."""
-    care, leader = core.file, core.role
-    is_scrubbed = core.has_copy and care.state is FileState.GOOD
-    if not core.keeps_file or (care.state is not FileState.COMPARING and not is_scrubbed):
+    """Handle the result of a `Compare`: continue with the next rounds, or mark the file as good so that turns can resume."""
+    file = core.file
+    role = core.role
+    if not core.keeps_file:
         return
-    if compared.after < core.log.base.index:  # the log has got another base meanwhile
+    if compared.after < core.log.base.index:
+        return  # the log has been compacted or replaced in the meantime
+    if core.has_copy and file.state is FileState.GOOD:
+        _on_scrubbed(core, compared)
         return
-    if is_scrubbed and not compared.changed:
-        care.scrubbed = compared.index if compared.index < core.upto.copied else 0
+    if file.state is not FileState.COMPARING:
         return
+
     end = core.log.round(compared.index).end
-    # What was missing below it has been rewritten and is not fsynced yet.
-    core.upto.synced = min(core.upto.synced, compared.after)
-    if is_scrubbed:
-        damage.record_repair(core, Damage(FILE, core.log.round(compared.after).end, end))
-    elif compared.changed:
+    core.upto.synced = min(core.upto.synced, compared.after)  # what has been rewritten is not fsynced yet
+    if compared.changed:
         core.counters["repairs"] += 1
-    if compared.changed or isinstance(leader, Leader):
+    if compared.changed or isinstance(role, Leader):
         core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
-    if is_scrubbed:  # the next look at the same part moves on
-        return
     core.upto.copied = compared.index
-    if compared.index < _permitted(core):
-        core.out.compare.append(Compare(compared.index, _permitted(core), reopen=False))
+    last_writable = _last_writable_round(core)
+    if compared.index < last_writable:
+        core.out.compare.append(Compare(compared.index, last_writable, reopen=False))
         return
-    if isinstance(leader, Leader):
+
+    if isinstance(role, Leader):
         core.upto.written = max(core.upto.written, compared.index)
         if compared.size > end and not core.seen_written and not core.has_copy:
-            # Somebody else has written here, or this node was paused and a newer leader has (rule 68).
-            care.state, care.question = FileState.DOUBTED, leader.ask()
+            # Either another program has written to the file, or this node was paused and a newer leader has. A majority
+            # has to confirm that this node still leads before it can tell which (invariant 68).
+            file.state = FileState.TOO_LONG
+            file.question = role.ask()
             return
-    care.state = FileState.GOOD
+    file.state = FileState.GOOD
     if core.file_error:
         core.out.sync.append(core.in_file)
 
 
+def _on_scrubbed(core: CoreState, compared: Compared) -> None:
+    """Handle the result of scrubbing a chunk of this node's copy. A repaired chunk is checked again next time."""
+    if not compared.changed:
+        has_reached_end = compared.index >= core.upto.copied
+        core.file.scrubbed = 0 if has_reached_end else compared.index
+        return
+    end = core.log.round(compared.index).end
+    start = core.log.round(compared.after).end
+    core.upto.synced = min(core.upto.synced, compared.after)  # what has been rewritten is not fsynced yet
+    damage.record_repair(core, Damage(FILE, start, end))
+    core.trace("repair", start=start, end=end, changed=compared.changed)
+
+
 def on_failed(core: CoreState, error: str) -> None:
-    """A call on the file failed."""
+    """Handle a disk error on the file: schedule a repair with backoff, and step down if the errors persist."""
     core.counters["file_errors"] += 1
     core.file_error = error
-    care = core.file
+    file = core.file
     if not core.keeps_file:
         core.trace("file_error", error=error, retry_us=0)
         return
-    if care.state is FileState.UNCHECKED:
-        return  # several calls of one step have failed
-    if not care.failures:
-        care.failing_since = core.now
-    delay = min(RETRY_MOST, RETRY_FIRST << min(care.failures, 10))
-    care.failures += 1
-    _doubt(core, core.now + delay)
+    if file.state is FileState.UNCHECKED:
+        return  # another operation of the same step has already failed
+    if not file.failures:
+        file.failing_since = core.now
+    delay = min(MAX_RETRY_DELAY, MIN_RETRY_DELAY << min(file.failures, 10))
+    file.failures += 1
+    _mark_unchecked(core, core.now + delay)
     core.trace("file_error", error=error, retry_us=delay)
-    if isinstance(core.role, Leader) and core.peers and core.now - care.failing_since >= RESIGN_AFTER:
+    if isinstance(core.role, Leader) and core.peers and core.now - file.failing_since >= RESIGN_AFTER:
         stand_aside(core, "it cannot write the shared file")
 
 
 def on_synced(core: CoreState, synced: FileSynced) -> None:
-    """The file is fsynced up to the end of a round."""
+    """Record that the file is fsynced up to the end of a round."""
     core.upto.synced = max(core.upto.synced, synced.index)
     if core.keeps_file and core.file.state is FileState.GOOD:
         core.file.failures = 0
@@ -123,43 +145,49 @@ def on_synced(core: CoreState, synced: FileSynced) -> None:
 
 
 def works(core: CoreState) -> None:
-    """A call that failed before has succeeded."""
+    """Clear the recorded disk error, because an operation on the file has succeeded again."""
     core.file_error = ""
     core.trace("file_recovered")
 
 
 def look_after(core: CoreState) -> None:
-    """Periodically fsync what is new in the file, check whether somebody has truncated it, and look at a copy's old bytes."""
-    care, leader = core.file, core.role
-    care.sync_at = core.now + core.timing.sync_every
-    if care.state is not FileState.GOOD:
+    """Do the periodic work on a good file: fsync new data, check that it was not truncated, and scrub a chunk of a copy."""
+    file = core.file
+    file.sync_at = core.now + core.timing.sync_every
+    if file.state is not FileState.GOOD:
         return
     if core.in_file > core.upto.synced:
         core.out.sync.append(core.in_file)
-    if not isinstance(leader, Leader) or leader.chain is None:
+    is_writing_round = isinstance(core.role, Leader) and core.role.chain is not None
+    if not is_writing_round:
         core.out.check.append(core.log.round(core.in_file).end)
     if core.has_copy:
-        core.out.compare.append(Compare(care.scrubbed, core.upto.copied, reopen=False, scrub=True))
+        core.out.compare.append(Compare(file.scrubbed, core.upto.copied, reopen=False, scrub=True))
 
 
 # --- a copy of the file on every node (docs/decisions/0010) ---
 
 
 def follow(core: CoreState) -> None:
-    """Permission has gone through all writers of some rounds: write them into this node's copy too (rule 71)."""
+    """Bring this node's copy up to date with the rounds whose turns have all been written (invariant 71)."""
     if not isinstance(core.role, Leader):
         if core.now >= core.file.sync_at:
             look_after(core)
         if core.file.state is not FileState.GOOD:
             restore(core)
-    if core.file.state is not FileState.GOOD or core.upto.copied >= core.upto.written or core.out.copies or core.out.writes:
+    if core.file.state is not FileState.GOOD or core.upto.copied >= core.upto.written:
         return
+    if core.out.copies or core.out.writes:
+        return  # wait for the results of this step's writes
     if not fill(core, min(core.upto.written, core.log.decided)):
-        _compare(core, core.upto.copied, reopen=False)
+        _start_compare(core, core.upto.copied, reopen=False)
 
 
 def fill(core: CoreState, upto: int, part: bytes = b"") -> bool:
-    """Write what this node's copy lacks up to round `upto`, and `part` of the next one; False if that is impossible now."""
+    """Write what this node's copy lacks up to round `upto`, followed by `part` of the next round.
+
+    Return False, and write nothing, if the copy is not known to be good or is too far behind.
+    """
     if core.file.state is not FileState.GOOD or upto - core.upto.copied > AT_ONCE:
         return False
     after = min(core.upto.copied, upto)
@@ -172,7 +200,7 @@ def fill(core: CoreState, upto: int, part: bytes = b"") -> bool:
 
 
 def on_copied(core: CoreState, done: Copied) -> None:
-    """The result of a `Copy`."""
+    """Handle the result of a `Copy`."""
     if done.error:
         on_failed(core, done.error)
     elif done.short:

@@ -16,7 +16,7 @@ MUTANTS = (
         "a node is healthy while nothing reaches its file",
         "99",
         "core/health.py",
-        "if core.upto.answered < progress.awaited and progress.awaited_since < in_time:",
+        "if core.upto.answered < progress.awaited and progress.awaited_since < cutoff:",
         "if False:",
     ),
     mutant(
@@ -30,7 +30,7 @@ MUTANTS = (
         "a node is healthy while its messages get lost",
         "99",
         "core/health.py",
-        "if core.intake.count and core.intake.stalled_since < in_time:",
+        "if core.intake.count and core.intake.stalled_since < cutoff:",
         "if False:",
     ),
     mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
         "if problem is None or problem.code == NO_QUORUM:",
         "if True:",
     ),
-    mutant("a rolled-back follower is stuck", "100", "core/replication.py", "            progress.match = 0\n", ""),
+    mutant("a rolled-back follower is stuck", "100", "core/replication.py", "        progress.match = 0\n", ""),
     mutant(
         "a rolled-back follower votes for a candidate without the decided rounds",
         "101",
@@ -94,7 +94,7 @@ MUTANTS = (
         "a damaged leader removes the member with the sound copy",
         "103",
         "core/members.py",
-        "if seat not in silent_members(core, leader) and _has_lost_data(core):",
+        "if node not in silent_members(core, leader) and _has_lost_data(core):",
         "if False:",
     ),
     mutant(
@@ -130,7 +130,7 @@ MUTANTS = (
         "a client waits for ever for a damaged round",
         "106",
         "core/search.py",
-        "if not search.is_done and (search.index - 1) // SEGMENT == reading.segment:",
+        "if not search.is_done and (search.index - 1) // SEGMENT == scan.segment:",
         "if False:",
     ),
     mutant(

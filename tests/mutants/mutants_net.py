@@ -19,9 +19,10 @@ MUTANTS = (
         "a node names the end of the log without asking the leader",
         "113",
         "core/reads.py",
-        "    reads, leader = core.reads, core.role.leader\n",
-        "    reads, leader = core.reads, core.role.leader\n"
-        "    reads.confirmed.append((0, [each for each in reads.waiting if each.session == LOG_END and not each.messages]))\n",
+        "    leader = core.role.leader\n",
+        "    leader = core.role.leader\n"
+        "    ends = [query for query in reads.waiting if query.session == LOG_END and not query.messages]\n"
+        "    reads.confirmed.append((0, ends))\n",
         (READS,),
     ),
     Mutant(
@@ -172,16 +173,16 @@ MUTANTS = (
         "a busy link is sent more",
         "62",
         "core/consensus.py",
-        "    (core.links.busy.add if item.busy else core.links.busy.discard)(item.peer)\n",
-        "    pass\n",
+        "core.links.busy.add(item.peer)",
+        "pass",
         (BALLOTS, LOAD),
     ),
     Mutant(
         "heartbeats behind bulk data",
         "63",
         "core/replication.py",
-        "        core.out.early.append((peer, made[index]))",
-        "        core.out.bulk.append((peer, made[index]))",
+        "core.out.early.append((peer, cache[index]))",
+        "core.out.bulk.append((peer, cache[index]))",
         (BALLOTS, LOAD),
     ),
     Mutant(
@@ -196,8 +197,8 @@ MUTANTS = (
         "rounds proposed while nobody can be sent them",
         "69",
         "core/replication.py",
-        "    return not busy or len(core.nodes) - len(busy.intersection(core.nodes)) >= majority(len(core.nodes))\n",
-        "    return True\n",
+        "return len(free_voters) >= majority(len(voters))",
+        "return True",
         (BALLOTS,),
     ),
     Mutant(
@@ -253,9 +254,9 @@ MUTANTS = (
     Mutant(
         "a single message is not compared with the log",
         "58",
-        "core/intake.py",
-        " or not round_.encoded.startswith(block, offset - round_.offset + round_.body)",
-        "",
+        "core/settlement.py",
+        "if not round_.encoded.startswith(block, position):",
+        "if False:",
         ("tests/unit/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
     ),
     Mutant("unread replies have no common budget", "52", "net/gateway.py", "if total <= REPLIES:", "if True:", (GATEWAY,)),

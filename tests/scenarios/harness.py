@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from node_runtime.core.answers import Accepted, Refused
 from node_runtime.core.consensus import Core
-from node_runtime.core.intake import Accepted, Refused
 from node_runtime.core.log import Log
 from node_runtime.core.state import Follower, Leader, Limits, Seat, Timing
 from node_runtime.core.steps import (

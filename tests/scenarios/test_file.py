@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from node_runtime.core.intake import Accepted
+from node_runtime.core.answers import Accepted
 from node_runtime.core.log import Log
 from node_runtime.core.state import Follower
 from node_runtime.core.steps import Compare, Compared, Persisted, Received, Submitted

@@ -190,7 +190,7 @@ def test_rule_78_nothing_else_is_proposed_until_a_list_is_decided():
     made.submit(0, msg("a", 1, 1, 0))
     made.advance(100)
     assert made.peers[0].state.log.last.index == listed > made.peers[0].state.log.decided
-    assert objection(made.peers[0].state, RemoveMember(1)) == "another change is under way"
+    assert objection(made.peers[0].state, RemoveMember(1)) == "another membership change is in progress"
 
 
 def test_rule_79_a_list_that_is_more_than_one_voter_away_is_refused():
@@ -247,9 +247,9 @@ def test_rule_81_nobody_is_removed_without_whom_there_is_no_majority():
     made = group(3)
     made.asleep = {2}
     made.advance(1500)
-    assert objection(made.peers[0].state, RemoveMember(1)) == "without node 1, no majority is there"
+    assert objection(made.peers[0].state, RemoveMember(1)) == "removing node 1 would leave no reachable majority"
     assert not objection(made.peers[0].state, RemoveMember(2)), "a dead one may go"
-    assert "leads" in objection(made.peers[0].state, RemoveMember(0))
+    assert "is the leader" in objection(made.peers[0].state, RemoveMember(0))
 
 
 def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():

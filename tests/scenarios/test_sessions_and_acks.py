@@ -2,7 +2,7 @@
 
 import pytest
 
-from node_runtime.core.intake import Accepted, Refused
+from node_runtime.core.answers import Accepted, Refused
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import Persisted, Submitted
 from node_runtime.protocol.budget import GATHERED

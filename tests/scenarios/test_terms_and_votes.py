@@ -159,7 +159,7 @@ def test_rule_05_a_term_never_decreases():
     for message in (ask(3), heartbeat(log_of([]), 3), VoteReply(3, 3, False, True), Vote(3, 1, 0, No.YES)):
         out = step(peer, (1, message))
         assert (peer.state.term, out.state) == (8, [])
-    with pytest.raises(AssertionError, match="rule 5"):
+    with pytest.raises(AssertionError, match="invariant 5"):
         election.follow(peer.state, 7, 1, "")
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from node_runtime.core.intake import Accepted
+from node_runtime.core.answers import Accepted
 from node_runtime.core.steps import LinkChanged, Submitted, TurnDone
 from node_runtime.protocol.messages import Ballot, Grant, NodeId, PeerMessage, Policy, Round, TurnRefused, Vote, Written
 from node_runtime.protocol.round_codec import rendered

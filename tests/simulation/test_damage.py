@@ -194,7 +194,7 @@ def test_rule_103_a_leader_with_damage_keeps_the_members_that_may_have_the_sound
     dead.kill()
     flip_round(leader, 5)
     world.until(lambda: leader.state.damage)
-    assert "may have the only sound copy" in objection(leader.state, RemoveMember(alive.id))
+    assert "may have the only intact copy" in objection(leader.state, RemoveMember(alive.id))
     assert not objection(leader.state, RemoveMember(dead.id))
     world.network.lose = None
     until_repaired(leader)

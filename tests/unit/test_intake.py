@@ -6,10 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.core.intake import Accepted, Answer, Intake, Refused
+from node_runtime.core.answers import Accepted, Answer, Refused
+from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.rounds import turns_of
 from node_runtime.core.search import PAUSE
+from node_runtime.core.settlement import settle_round
 from node_runtime.protocol.messages import Message, Round, Row
 from tests.unit.node_maker import chain, log_of, msg
 
@@ -34,14 +36,14 @@ def waiting(intake: Intake) -> list[tuple[str, int]]:
 
 def settle(intake: Intake, round_: Round, last: int | None = None, now: int = 0) -> list[tuple[str, str, list[Row]]]:
     """What is acknowledged when this much of a round is in the file."""
-    intake.settle(round_, round_.count if last is None else last, now)
+    settle_round(intake, round_, round_.count if last is None else last, now)
     return [tuple(answer)[:3] for answer in answers(intake, now) if isinstance(answer, Accepted)]
 
 
 def answers(intake: Intake, now: int = 0) -> list[Answer]:
     """All answers, those that the log is searched for too."""
     collected = intake.take_answers(now)
-    while intake.searches:
+    while intake.answers.searches:
         now += PAUSE
         collected += intake.take_answers(now)
     return collected
@@ -107,7 +109,7 @@ def test_rule_58_a_different_message_with_a_waiting_number_is_rejected():
 def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number():
     intake = intake_of(("a", 1), ("a", 2), ("a", 3))
     round_ = chain((1, [msg("a", 1, 1, node=2), msg("a", 2, 2, text="other"), msg("a", 3, 3)]))[0]
-    intake.settle(round_, 3, 0)
+    settle_round(intake, round_, 3, 0)
     kinds = [(type(answer), getattr(answer, "code", "")) for answer in intake.take_answers(0)]
     assert kinds == [(Accepted, ""), (Refused, "conflict"), (Accepted, "")], "in the order of their numbers"
     assert intake.count == 0
