@@ -1,7 +1,7 @@
 """votesync's command line: it writes a compose file, runs it on an engine, and verifies the result.
 
-A verb (`commands/`) reads the file (`project/`), plans and executes the changes (`engines/`), and returns a result, which
-`views/` prints. Programs and tests use the same verbs through `Cluster`.
+A command (`commands/`) reads the file (`project/`), plans and executes the changes (`engines/`), and returns a result, which
+`views/` prints. Programs and tests use the same commands through `Cluster`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ __all__ = ["Cluster"]
 
 
 def __getattr__(name: str) -> Any:
-    """Import `Cluster` when it is used: `votesync --help` must be quick."""
+    """Import `Cluster` on first use, so that `votesync --help` stays fast."""
     if name != "Cluster":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from votesync_cli.lab.cluster import Cluster

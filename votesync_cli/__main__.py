@@ -1,4 +1,4 @@
-"""`python -m votesync_cli` is `votesync`: the entry point, which imports next to nothing before it can take a Ctrl-C."""
+"""The entry point of `votesync` and `python -m votesync_cli`. It imports almost nothing until it can handle Ctrl-C."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 
 
 def main() -> None:
-    """Run the command line; Ctrl-C while it is still being imported ends it as quietly as later on."""
+    """Run the command line. Ctrl-C exits without a traceback, even during the imports."""
     try:
         from votesync_cli.app import main as run
 

@@ -1,4 +1,4 @@
-"""The command line: the table of verbs, the global options, and the entry point."""
+"""The command line: the table of commands, the global options, and the entry point."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ COMMANDS_BY_TASK = {
         "ps": ("commands.ps", "List services"),
         "wait": ("commands.wait", "Wait until all clients have finished"),
         "replace": ("commands.replace", "Replace a node whose journal is lost"),
-        "recover": ("commands.recover", "Continue the file after a majority is gone for good"),
+        "recover": ("commands.recover", "Continue the file after losing a majority of the nodes"),
         "generate": ("commands.generate", "Write compose.yml without starting anything"),
     },
     "Write and read messages": {
         "send": ("commands.send", "Append lines to the shared file"),
-        "file": ("commands.file", "Print the shared file, or its furthest copy"),
+        "file": ("commands.file", "Print the shared file, or its most complete copy"),
         "access": ("commands.access", "Print what a client on another machine needs"),
     },
     "Watch a cluster": {
         "top": ("commands.top", "Show the whole cluster on one live screen"),
-        "live": ("live.verb", "Show the cluster in the browser, and act on it"),
+        "live": ("live.verb", "Show the cluster in the browser, and control it"),
         "who": ("commands.top", "Show which node may write and which ones are waiting"),
     },
     "Inject faults": {
@@ -55,15 +55,15 @@ COMMANDS_BY_TASK = {
         "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
     },
     "Inspect a run": {
-        "explain": ("commands.explain", "Explain how a block got its place in the file"),
+        "explain": ("commands.explain", "Explain how a block got its position in the file"),
         "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
         "report": ("commands.report", "Create a one-page report of a run"),
         "runs": ("commands.runs", "Manage recorded runs"),
     },
     "Teach, grade and measure": {
         "demo": ("lab.demo.verb", "Show a vote, a dead leader or a split brain, step by step"),
-        "grade": ("lab.grade.verb", "Grade a node of your own: which promises it keeps"),
-        "compare": ("lab.compare.verb", "Compare nodes of your own with votesync's"),
+        "grade": ("lab.grade.verb", "Grade your own node: show which promises it keeps"),
+        "compare": ("lab.compare.verb", "Compare your own nodes with votesync's"),
         "bench": ("commands.bench", "Measure throughput and latency"),
     },
     "Set up this machine": {
@@ -73,7 +73,7 @@ COMMANDS_BY_TASK = {
 }
 VERBS = {name: entry for commands in COMMANDS_BY_TASK.values() for name, entry in commands.items()}
 
-# What people type instead of a verb.
+# Words that users may try, and the command to suggest instead.
 SYNONYMS = {
     "logs": "tail",
     "watch": "tail",
@@ -87,22 +87,25 @@ SYNONYMS = {
     "check": "verify",
     "help": "--help",
     "version": "--version",
-    **{verb: f"fault {verb}" for verb in (*FAULT_KINDS, "heal")},
-    **{verb: f"runs {verb}" for verb in ("show", "keep", "pack", "prune")},
+    **{name: f"fault {name}" for name in (*FAULT_KINDS, "heal")},
+    **{name: f"runs {name}" for name in ("show", "keep", "pack", "prune")},
 }
 
 
 def suggest_verb(word: str) -> str:
-    """The verb that `word` probably stands for; empty if none is similar."""
+    """Return the command that `word` probably stands for, or "" if none is similar."""
     word = word.lower()
     if word in SYNONYMS or word in VERBS:
         return SYNONYMS.get(word, word)
-    near = [*(verb for verb in VERBS if verb.startswith(word)), *get_close_matches(word, [*VERBS, *SYNONYMS], n=1)]
-    return SYNONYMS.get(near[0], near[0]) if near else ""
+    candidates = [name for name in VERBS if name.startswith(word)]
+    candidates += get_close_matches(word, [*VERBS, *SYNONYMS], n=1)
+    if not candidates:
+        return ""
+    return SYNONYMS.get(candidates[0], candidates[0])
 
 
 class RootGroup(VerbGroup):
-    """All verbs. Listing them needs only the table, so that --help and TAB are fast; a verb is imported when it is called."""
+    """The top-level group. A command is imported only when it is run, so that --help and TAB completion are fast."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
@@ -122,22 +125,28 @@ class RootGroup(VerbGroup):
             formatter.write_dl([option.get_help_record(ctx) for option in self.get_params(ctx)])
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Import the verb that is called, or suggest one."""
+        """Import the command that is called, or suggest a similar one."""
         if args[0] not in VERBS and not args[0].startswith("-") and not ctx.resilient_parsing:
-            suggestion = f" Did you mean 'votesync {suggest_verb(args[0])}'?" if suggest_verb(args[0]) else ""
-            ctx.fail(f"{args[0]!r} is not a votesync command.{suggestion}")
+            message = f"{args[0]!r} is not a votesync command."
+            suggestion = suggest_verb(args[0])
+            if suggestion:
+                message += f" Did you mean 'votesync {suggestion}'?"
+            ctx.fail(message)
         name, command, rest = super().resolve_command(ctx, args)
-        return name, command and load_verb(str(name)), rest
+        if command is None:
+            return name, None, rest
+        return name, load_verb(str(name)), rest
 
 
 def load_verb(name: str) -> Any:
-    """Import a verb."""
-    verb = getattr(importlib.import_module(f"votesync_cli.{VERBS[name][0]}"), name)
-    if not isinstance(verb, Verbs):
-        single = Verbs()
-        single.verb(name)(verb)
-        verb = single
-    return typer.main.get_command(verb)
+    """Import a command's module and return its Click command."""
+    module_name, _ = VERBS[name]
+    definition = getattr(importlib.import_module(f"votesync_cli.{module_name}"), name)
+    if isinstance(definition, Verbs):  # a group of subcommands
+        return typer.main.get_command(definition)
+    wrapper = Verbs()
+    wrapper.verb(name)(definition)
+    return typer.main.get_command(wrapper)
 
 
 app = Verbs(RootGroup, no_args_is_help=True, context_settings={"help_option_names": ["-h", "--help"], "obj": Common()})
@@ -146,29 +155,29 @@ app = Verbs(RootGroup, no_args_is_help=True, context_settings={"help_option_name
 _ENGINES = ("auto", *ENGINES)
 
 
-def _note(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
-    """Store a global option for the verb; the one closer to the verb's own options wins."""
+def _store_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
+    """Store a global option in the context. A value given after the command overrides one given before it."""
     if value is not None:
         ctx.obj = replace(ctx.obj, **{str(param.name): value})
 
 
-def _note_plain(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
-    """`--plain`, or any value of VOTESYNC_PLAIN that does not say no."""
+def _store_plain_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
+    """Store `--plain`. Any value of VOTESYNC_PLAIN other than 0, no, false or off also turns it on."""
     wanted = os.environ.get("VOTESYNC_PLAIN", "").lower() not in {"", "0", "no", "false", "off"}
-    _note(ctx, param, value or wanted or None)
+    _store_option(ctx, param, value or wanted or None)
 
 
-def _global(*names: str, callback: Any = _note, **settings: Any) -> Any:
+def _global_option(*names: str, callback: Any = _store_option, **settings: Any) -> Any:
     return typer.Option(*names, callback=callback, expose_value=False, **settings)
 
 
-def _engine(name: str) -> str:
+def _parse_engine(name: str) -> str:
     if name not in _ENGINES:
         raise typer.BadParameter(f"{name!r} is not one of {', '.join(map(repr, _ENGINES))}.")
     return name
 
 
-def _version(wanted: bool) -> None:
+def _print_version(wanted: bool) -> None:
     if wanted:
         from votesync_cli.version import full_version
 
@@ -179,28 +188,32 @@ def _version(wanted: bool) -> None:
 @app.callback()
 def root(
     project: Annotated[
-        str | None, _global("-p", "--project-name", metavar="NAME", help="Project name; default: the directory's name.")
+        str | None, _global_option("-p", "--project-name", metavar="NAME", help="Project name; default: the directory's name.")
     ] = None,
     file: Annotated[
-        Path | None, _global("-f", "--file", metavar="FILE", help="Compose file; default: compose.yml.", readable=False)
+        Path | None, _global_option("-f", "--file", metavar="FILE", help="Compose file; default: compose.yml.", readable=False)
     ] = None,
     engine: Annotated[
         str | None,
-        _global(
+        _global_option(
             "--engine",
-            parser=_engine,
+            parser=_parse_engine,
             metavar=f"[{'|'.join(_ENGINES)}]",
-            help="What runs the services; default: auto.",
+            help="Where to run the services; default: auto.",
             autocompletion=completions.listed(*_ENGINES),
         ),
     ] = None,
-    json: Annotated[bool | None, _global("--json", help="Print JSON Lines.")] = None,
-    no_color: Annotated[bool | None, _global("--no-color", help="Disable colors (or NO_COLOR=1).")] = None,
+    json: Annotated[bool | None, _global_option("--json", help="Print JSON Lines.")] = None,
+    no_color: Annotated[bool | None, _global_option("--no-color", help="Disable colors (or NO_COLOR=1).")] = None,
     plain: Annotated[
         bool | None,
-        _global("--plain", callback=_note_plain, help="Print plain sentences, for screen readers (or VOTESYNC_PLAIN=1)."),
+        _global_option(
+            "--plain", callback=_store_plain_option, help="Print plain sentences, for screen readers (or VOTESYNC_PLAIN=1)."
+        ),
     ] = None,
-    version: Annotated[bool, typer.Option("--version", callback=_version, is_eager=True, help="Show the version.")] = False,
+    version: Annotated[
+        bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version.")
+    ] = False,
 ) -> None:
     """Run a Raft cluster whose nodes vote on the order of messages and write them to one shared file.
 
@@ -209,9 +222,9 @@ def root(
 
 
 def main() -> None:
-    """The entry point `votesync`."""
+    """Run the `votesync` command line."""
     if "_VOTESYNC_COMPLETE" in os.environ:
-        from typer.completion import completion_init  # type: ignore[attr-defined]  # imported there, and there alone
+        from typer.completion import completion_init  # type: ignore[attr-defined]  # not exported by Typer
 
         completion_init()
     app(prog_name="votesync")

@@ -1,4 +1,4 @@
-"""The global options, as values."""
+"""The values of the options that every command accepts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Common:
-    """The global options of every verb; None if an option was not given. `file` is the compose file."""
+    """The global options of every command; None if an option was not given. `file` is the compose file."""
 
     project: str | None = None
     file: Path | None = None

@@ -1,4 +1,4 @@
-"""Reads durations, wherever they are written: in options, in faults and in compose files."""
+"""Parses durations in options, faults and compose files."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _PART = re.compile(rf"(\d+(?:\.\d+)?)({'|'.join(_MILLISECONDS)})")
 
 
 def parse_duration(text: str, *, unit: str = "s", bare: str = "", signed: bool = False) -> float | None:
-    """How many `unit` a text such as `80ms`, `1m30s` or `7d` is; None if it is not a duration.
+    """Convert a duration such as `80ms`, `1m30s` or `7d` to `unit`. Return None if the text is not a duration.
 
     `bare` is the unit of a number that has none; without it, a unit is required. `signed` allows `+2s` and `-2s`.
     """
@@ -19,4 +19,5 @@ def parse_duration(text: str, *, unit: str = "s", bare: str = "", signed: bool =
         text += bare
     if not text or _PART.sub("", text):
         return None
-    return sum(float(sign + number) * _MILLISECONDS[name] for number, name in _PART.findall(text)) / _MILLISECONDS[unit]
+    milliseconds = sum(float(sign + number) * _MILLISECONDS[name] for number, name in _PART.findall(text))
+    return milliseconds / _MILLISECONDS[unit]

@@ -9,11 +9,11 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."
+RECOVER_HINT = "If a majority of the nodes is permanently lost, see `votesync recover`."
 
 
 class VotesyncError(Exception):
-    """Base of all errors that a verb may raise; `verbs.py` prints them."""
+    """Base class of all errors that a command may raise; `typer_adapter.py` prints them."""
 
     exit_code = 1
 
@@ -23,7 +23,7 @@ class VotesyncError(Exception):
         self.hint = hint
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Unpickle without `__init__`, so that an error of `Cluster` finds its way out of a pool of processes."""
+        """Unpickle without calling `__init__`, so that an error raised by `Cluster` can leave a process pool."""
         return BaseException.__new__, (type(self), *self.args), vars(self)
 
 
@@ -69,20 +69,21 @@ class TimedOut(VotesyncError):
 
 
 class Interrupted(VotesyncError):
-    """Somebody pressed Ctrl-C, and what there was to undo has been undone."""
+    """The user pressed Ctrl-C, and any changes have been rolled back."""
 
     exit_code = 130
 
 
 def nearest(word: str, choices: Iterable[str]) -> str:
-    """The known word that was probably meant; empty if none is similar."""
-    return next(iter(get_close_matches(word.lower(), list(choices), n=1)), "")
+    """Return the known word that was probably meant, or "" if none is similar."""
+    matches = get_close_matches(word.lower(), list(choices), n=1)
+    return matches[0] if matches else ""
 
 
 def check_format(what: str, number: object, newest: int) -> None:
-    """Check the number of a stored format, before anything else is read.
+    """Check the version number of a stored format, before anything else is read.
 
-    Raises: EnvironmentFault where a later version of votesync wrote it.
+    Raises: EnvironmentFault if a later version of votesync wrote it.
     """
     if isinstance(number, int) and number > newest:
         raise EnvironmentFault(
@@ -91,9 +92,9 @@ def check_format(what: str, number: object, newest: int) -> None:
 
 
 def check_range(option: str, value: float, least: float, most: float) -> None:
-    """Check the number that an option was given.
+    """Check that an option's value is between `least` and `most`, inclusive.
 
-    Raises: UsageError; it has the bounds in full digits, so that they can be typed.
+    Raises: UsageError. Its hint spells the bounds out in full, so that they can be typed.
     """
     if not least <= value <= most:
         raise UsageError(f"{option} cannot be {value:.16g}.", f"It must be a number from {least:.16g} to {most:.16g}.")

@@ -1,4 +1,4 @@
-"""Options and arguments that several verbs share."""
+"""Options and arguments that several commands share."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from votesync_cli.errors import UsageError, nearest
 from votesync_cli.project.spec import OPTIONS, ClusterSpec, flag_of
 
 YEAR = 31_536_000
-_NODE_HELP = "A node's id or service; or leader, follower, writer, minority, majority, all."
+_NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."
 
 
 def duration_option(text: object) -> float:
-    """Seconds out of `500ms`, `30s`, `5m` or a bare number of seconds."""
+    """Parse `500ms`, `30s`, `5m` or a bare number into seconds."""
     length = parse_duration(str(text), bare="s", signed=True)
     if length is None or not 0.001 <= length <= 86_400:
         raise typer.BadParameter(f"{text!r} is not a duration between 1ms and 24h, such as 500ms, 30s, 5m or 1h.")
@@ -31,20 +31,23 @@ def duration_option(text: object) -> float:
 
 
 def seconds(text: object) -> float:
-    """A timeout, as a number of seconds or a duration such as `2m`."""
+    """Parse a timeout: a number of seconds, or a duration such as `2m`."""
     with contextlib.suppress(ValueError):
         value = parse_duration(str(text))
-        if 0 <= (value := float(str(text)) if value is None else value) <= YEAR:
+        if value is None:
+            value = float(str(text))
+        if 0 <= value <= YEAR:
             return value
     raise typer.BadParameter(f"{text} is not a number of seconds between 0 and {YEAR:,}, or a duration such as 2m.")
 
 
 def point_in_time(text: str, now: float) -> float:
-    """A point in time, in Unix seconds, from `10m` before now, Unix seconds, or a date and time (local where it has no zone).
+    """Parse an age such as `10m`, a Unix time, or a date and time (local if it has no zone). Return Unix seconds.
 
     Raises: UsageError.
     """
-    if (age := parse_duration(text)) is not None:
+    age = parse_duration(text)
+    if age is not None:
         return now - age
     if re.fullmatch(r"\d{9,11}(\.\d+)?", text):
         return float(text)
@@ -55,17 +58,17 @@ def point_in_time(text: str, now: float) -> float:
         raise UsageError(f"--since cannot be {text!r}.", hint) from None
 
 
-def program(command: str | None) -> str | None:
-    """Refuse a number: whoever types it wants `--nodes`."""
+def _check_node_command(command: str | None) -> str | None:
+    """Reject a number as the value of `--node`: the user meant `--nodes`."""
     if command is not None and command.strip().isdigit():
         raise typer.BadParameter(f"{command!r} is not a command. Did you mean '--nodes {command}'?")
     return command
 
 
 def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> None:
-    """Check names that were typed.
+    """Check that each of `names` is one of `choices`.
 
-    Raises: UsageError for the first one that does not exist, with the nearest one that does.
+    Raises: UsageError for the first unknown name; it suggests the most similar choice.
     """
     for name in names:
         if name not in choices:
@@ -102,16 +105,18 @@ ForceOption = Annotated[
 
 
 class ClusterOptions(dict[str, Any]):
-    """The settings of `ClusterSpec` that were given. As a parameter of a verb, it stands for all their options."""
+    """The settings of `ClusterSpec` that were given. As a parameter of a command, it expands to one option per setting."""
 
     def __init__(self, **settings: Any) -> None:
-        if unknown := sorted(settings.keys() - OPTIONS.keys() - {tunable.name for tunable in TUNABLES.values()}):
+        known = OPTIONS.keys() | {tunable.name for tunable in TUNABLES.values()}
+        unknown = sorted(settings.keys() - known)
+        if unknown:
             raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
         super().__init__({name: value for name, value in settings.items() if value is not None})
 
     @staticmethod
     def parameters() -> Iterator[Parameter]:
-        """The options, as Typer reads them from a signature."""
+        """Yield the options as signature parameters, which is how Typer reads them."""
         types = get_type_hints(ClusterSpec)
         for name, setting in OPTIONS.items():
             flags = setting.metadata.get("usage", f"{flag_of(name)} MS").split()
@@ -122,6 +127,6 @@ class ClusterOptions(dict[str, Any]):
                 metavar=metavar,
                 help=f"{setting.metadata['help']}{default}.",
                 case_sensitive=False,
-                callback=program if metavar == "COMMAND" else None,
+                callback=_check_node_command if metavar == "COMMAND" else None,
             )
             yield Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[types[name] | None, option])

@@ -1,4 +1,4 @@
-"""Reads JSON that may be torn or somebody else's, and picks attributes for `--json`. Pure."""
+"""Parses JSON that may be truncated or come from another program, and selects attributes for `--json`. No I/O."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 
 def json_object(text: str | bytes) -> dict[str, Any]:
-    """The object in a text; empty if it is anything else."""
+    """Parse a JSON object. Return an empty dict if the text is anything else."""
     try:
         value = json.loads(text)
     except (ValueError, RecursionError):
@@ -17,10 +17,10 @@ def json_object(text: str | bytes) -> dict[str, Any]:
 
 
 def json_objects(lines: Iterable[str | bytes]) -> Iterator[dict[str, Any]]:
-    """The objects of JSON Lines. Other lines are skipped."""
+    """Yield the objects in JSON Lines, and skip all other lines."""
     return filter(None, map(json_object, lines))
 
 
 def pick(source: object, *names: str) -> dict[str, Any]:
-    """These attributes, by name."""
+    """Return a dict of the named attributes of `source`."""
     return {name: getattr(source, name) for name in names}

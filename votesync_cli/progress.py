@@ -1,4 +1,4 @@
-"""Progress messages. They go to stderr, unless a caller asks for them."""
+"""Progress messages. They go to stderr unless a caller redirects them."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ _listener: ContextVar[Callable[[str], None]] = ContextVar("listener", default=_p
 
 
 def say(text: str) -> None:
-    """Tell a line of progress: on stderr, since stdout is for data. Nothing fails if nobody reads it."""
+    """Print a line of progress to stderr, since stdout is for data. A closed stderr is ignored."""
     _listener.get()(text)
 
 
 @contextlib.contextmanager
 def redirect_progress(listener: Callable[[str], None]) -> Iterator[None]:
-    """Let `listener` have the progress of this block, instead of stderr."""
+    """Send progress messages to `listener` instead of stderr, inside the `with` block."""
     token = _listener.set(listener)
     try:
         yield

@@ -1,4 +1,4 @@
-"""The result of a verb: a page for people and rows for programs. `views` draws the page, `--json` prints the rows."""
+"""The result of a command: a page for people and rows for programs. `views` draws the page; `--json` prints the rows."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import Any, Protocol
 
 
 def plural(count: int, noun: str) -> str:
-    """`1 block`, `12,000 blocks`."""
+    """Return a count with its noun: `1 block`, `12,000 blocks`."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """Columns and rows of plain text; `right` names the columns of numbers.
+    """Columns and rows of plain text.
 
-    `bars` has a share of the longest bar (0 to 1) for each row, drawn behind it. `--plain` says the cells of a column
-    without a name as they are.
+    `right` names the right-aligned columns. `bars` has, for each row, the length (0 to 1) of a bar drawn after it.
+    With `--plain`, the cells of an unnamed column are printed without a label.
     """
 
     columns: tuple[str, ...]
@@ -28,14 +28,14 @@ class Table:
 
 @dataclass(frozen=True, slots=True)
 class Quote:
-    """Lines quoted from a file, each with the place where it was found."""
+    """Lines quoted from a file, each with its location."""
 
     lines: tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """The content of a file that somebody saves: never wrapped or coloured."""
+    """Content that the user will save to a file. It is never wrapped or colored."""
 
     text: str
 
@@ -44,7 +44,7 @@ Part = str | Table | Quote | File
 
 
 class Result(Protocol):
-    """What `app.py` prints."""
+    """What a command returns, and `typer_adapter.py` prints."""
 
     @property
     def exit_code(self) -> int:
@@ -57,7 +57,7 @@ class Result(Protocol):
         ...
 
     def to_json(self) -> Iterable[Mapping[str, Any]]:
-        """One object a line of `--json`."""
+        """Return one object for each line of `--json`."""
         ...
 
 
@@ -71,13 +71,13 @@ class Answer:
     errors: Sequence[str] = ()
 
     def to_json(self) -> Sequence[Mapping[str, Any]]:
-        """The rows."""
+        """Return the rows."""
         return self.rows
 
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """The result of a single action: a sentence, and the facts for `--json`."""
+    """The result of a single action: a sentence, and the facts for `--json`. `verb` is the name of the command."""
 
     verb: str
     text: str
@@ -90,5 +90,5 @@ class Said:
         return (self.text,)
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """The facts, with the verb."""
+        """Yield the facts, with the name of the command."""
         yield {"verb": self.verb, **self.facts}

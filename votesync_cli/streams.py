@@ -1,4 +1,4 @@
-"""The standard streams. What is printed reaches every terminal, file and pipe: no encoding lacks so much that a verb fails."""
+"""Configures the standard streams, so that no command fails because the output's encoding lacks a character."""
 
 from __future__ import annotations
 
@@ -9,35 +9,38 @@ import select
 import sys
 from typing import TextIO
 
-SIGNS, JSON = "votesync.ascii", "votesync.json"  # names of error handlers
+# Names of codec error handlers.
+SIGNS = "votesync.ascii"
+JSON = "votesync.json"
 
-# What stands for a sign that an output's encoding does not have; the legends change with the signs.
-_IN_ASCII = str.maketrans("✓✗·→─│┃╎◀▶■●○◆█▪★•└…µ±▁▂▃▄▅▆▇", "+x.>-||:<>B*oD#W@.\\.u~_.-=+*%")
+# ASCII replacements for symbols that an output's encoding may lack. They apply to legends too, so those stay
+# correct.
+_ASCII_SYMBOLS = str.maketrans("✓✗·→─│┃╎◀▶■●○◆█▪★•└…µ±▁▂▃▄▅▆▇", "+x.>-||:<>B*oD#W@.\\.u~_.-=+*%")
 
 
-def _in_signs(error: UnicodeError) -> tuple[str, int]:
-    """Write signs in ASCII, and other characters as Python does (`\\U0001f600`), where the encoding lacks them."""
+def _replace_with_ascii(error: UnicodeError) -> tuple[str, int]:
+    """Replace unencodable symbols with ASCII, and other characters with Python escapes (`\\U0001f600`)."""
     assert isinstance(error, UnicodeEncodeError)
-    text = error.object[error.start : error.end].translate(_IN_ASCII)
+    text = error.object[error.start : error.end].translate(_ASCII_SYMBOLS)
     return text.encode("ascii", "backslashreplace").decode(), error.end
 
 
-def _in_json(error: UnicodeError) -> tuple[str, int]:
-    """Write characters as JSON does (`\\ud83d\\ude00`): its readers get them back."""
+def _replace_with_json_escapes(error: UnicodeError) -> tuple[str, int]:
+    """Replace unencodable characters with JSON escapes (`\\ud83d\\ude00`), which a JSON parser restores."""
     from json import dumps
 
     assert isinstance(error, UnicodeEncodeError)
     return dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
-codecs.register_error(SIGNS, _in_signs)
-codecs.register_error(JSON, _in_json)
+codecs.register_error(SIGNS, _replace_with_ascii)
+codecs.register_error(JSON, _replace_with_json_escapes)
 
 
 def settle_streams(*, json: bool = False) -> None:
-    """Let both streams take any text. JSON is in UTF-8, or in ASCII where the output has another encoding."""
+    """Make stdout and stderr accept any text. JSON is written in UTF-8, or in ASCII if the output has another encoding."""
     for name, mode in ("stdin", "r"), ("stdout", "w"), ("stderr", "w"):
-        if getattr(sys, name) is None:  # closed by whoever started this, such as a service manager
+        if getattr(sys, name) is None:  # closed by the parent process, such as a service manager
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
@@ -48,7 +51,7 @@ def settle_streams(*, json: bool = False) -> None:
 
 
 def reader_is_gone(stream: TextIO) -> bool:
-    """Return whether nobody reads this pipe any more. A write would find that out only when there is something to print."""
+    """Return whether the reading end of this pipe is closed. A write would detect that only when there is output."""
     try:
         poll = select.poll()
         poll.register(stream.fileno(), 0)
@@ -58,7 +61,7 @@ def reader_is_gone(stream: TextIO) -> bool:
 
 
 def stop_if_output_is_closed() -> None:
-    """End a command that follows something quiet, once the program behind the pipe has ended, as `tail -f` does.
+    """Stop a command that follows an idle source once the reader of its pipe has exited, as `tail -f` does.
 
     Raises: BrokenPipeError, which ends every command without a message.
     """

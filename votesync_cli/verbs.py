@@ -1,7 +1,8 @@
-"""Turns functions into verbs: Typer reads their options, their results are printed, and their errors become exit codes.
+"""Turns functions into commands: Typer parses their options, their results are printed, and errors become exit codes.
 
-A verb is a function whose first parameter is `common: Common`: the global options, which may stand before or after the verb.
-Its other parameters are its own options. Options that several verbs share can be fields of a dataclass.
+A command is a function whose first parameter is `common: GlobalOptions`. Global options may come before or after
+the command's name. The other parameters are the command's own options. Options that several commands share can be
+fields of a dataclass.
 """
 
 from __future__ import annotations
@@ -27,45 +28,45 @@ from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.progress import say
 from votesync_cli.streams import settle_streams
 
-Verb = Callable[..., Any]  # returns a `Result`, several as they come, or an exit code
+# A command's function returns a `Result`, an iterator of results, or an exit code.
+Verb = Callable[..., Any]
 
 
 class VerbCommand(TyperCommand):
-    """A verb that Typer has read."""
+    """A Click command that also accepts the global options."""
 
     def get_params(self, ctx: Any) -> list[Any]:
-        """Its own parameters and the global options."""
+        """Return the command's own parameters and the global options."""
         return _with_global_options(super().get_params(ctx), ctx)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Find commands that were typed without quotes: `--node python my_node.py`."""
-        for param in self.params if not self._arguments() else ():
-            place = next((place for place, word in enumerate(args) if word in param.opts), len(args))
-            words = list(takewhile(lambda word: not word.startswith("-"), args[place + 1 :]))
-            if param.metavar == "COMMAND" and len(words) > 1:
-                ctx.fail(f'Put the whole command in quotes: {args[place]} "{" ".join(words)}"')
+        """Parse the arguments, with a helpful error for a command line that lacks quotes: `--node python my_node.py`."""
+        if not self._arguments():  # otherwise the extra words may be positional arguments
+            for param in self.params:
+                if param.metavar == "COMMAND":
+                    _check_quoted(ctx, param.opts, args)
         return super().parse_args(ctx, args)
 
     def make_parser(self, ctx: Any) -> Any:
-        """A parser that takes words such as `- milk` and `-> done` as text: options have letters there."""
+        """Return a parser that treats words such as `- milk` and `-> done` as text: an option starts with a letter."""
         parser: Any = super().make_parser(ctx)
-        take_option = parser._process_opts  # in every Click, though not documented
+        process_option = parser._process_opts  # in every Click, though not documented
 
-        def take(word: str, state: Any) -> None:
+        def process_word(word: str, state: Any) -> None:
             if word.lstrip("-")[:1].isalpha():
-                take_option(word, state)
+                process_option(word, state)
             else:
                 state.largs.append(word)
 
-        parser._process_opts = take
+        parser._process_opts = process_word
         return parser
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
-        """`[OPTIONS] NODE...`: arguments as they were written down, without Typer's brackets."""
+        """Return the parts of the usage line, such as `[OPTIONS] NODE...`, without the brackets that Typer would add."""
         return ["[OPTIONS]", *(name for name, _ in self._arguments())]
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        """Arguments, without their Python types, and options."""
+        """List the arguments, without their Python types, and the options."""
         options = [param.get_help_record(ctx) for param in self.get_params(ctx) if param.param_type_name == "option"]
         arguments = [(name, text) for name, text in self._arguments() if text]
         for title, records in ("Arguments", arguments), ("Options", options):
@@ -74,59 +75,63 @@ class VerbCommand(TyperCommand):
                     formatter.write_dl(records)
 
     def _arguments(self) -> list[tuple[str, str]]:
+        """Return the metavar and the help text of each positional argument."""
         params: list[Any] = self.params
         return [(param.metavar, param.help or "") for param in params if param.param_type_name == "argument"]
 
 
 class VerbGroup(TyperGroup):
-    """Verbs of a verb, such as `votesync runs show`. `invoke_without_command`: the first one is the default."""
+    """A command with subcommands, such as `votesync runs show`. With `invoke_without_command`, the first is the default."""
 
     def get_params(self, ctx: Any) -> list[Any]:
-        """Its own parameters and the global options."""
+        """Return the group's own parameters and the global options."""
         return _with_global_options(super().get_params(ctx), ctx)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Add the default verb where none is named. Its options may come first: `runs --keep 5 prune`."""
+        """Add the default subcommand if none is named. A subcommand's options may come before it: `runs --keep 5 prune`."""
         if ctx.parent is not None and not ctx.resilient_parsing:
-            place = self._place_of_verb(ctx, args)
-            if place is not None:
-                args = [args[place], *args[:place], *args[place + 1 :]]
+            index = self._find_subcommand(ctx, args)
+            if index is not None:
+                args = [args[index], *args[:index], *args[index + 1 :]]
             elif self.invoke_without_command:
                 args = [*args, next(iter(self.commands))]
         return super().parse_args(ctx, args)
 
-    def _place_of_verb(self, ctx: Any, args: list[str]) -> int | None:
-        """The index of the first word that is neither an option nor the value of one, if it is a verb."""
-        params = [param for command in (self, *self.commands.values()) for param in command.get_params(ctx)]
-        valued = {name for param in params if not getattr(param, "is_flag", True) for name in param.opts}
+    def _find_subcommand(self, ctx: Any, args: list[str]) -> int | None:
+        """Return the index of the first word that is neither an option nor an option's value, if it is a subcommand."""
+        options_with_values = set()
+        for command in (self, *self.commands.values()):
+            for param in command.get_params(ctx):
+                if not getattr(param, "is_flag", True):
+                    options_with_values.update(param.opts)
         words = iter(enumerate(args))
-        for place, word in words:
+        for index, word in words:
             if not word.startswith("-"):
-                return place if word in self.commands else None
-            if word in valued:
+                return index if word in self.commands else None
+            if word in options_with_values:
                 next(words, None)
         return None
 
     def main(self, *args: Any, **settings: Any) -> Any:
-        """Run a verb. Errors are caught here and nowhere else."""
+        """Run a command. This is the only place where errors are caught and printed."""
         settle_streams()
         try:
             return super().main(*args, **settings)
         except VotesyncError as error:
             sys.exit(print_error(error))
-        except Exception as error:  # noqa: BLE001  # the last resort: nobody wants a traceback on the screen
-            sys.exit(_crashed(error))
+        except Exception as error:  # noqa: BLE001  # last resort: the traceback goes to a file
+            sys.exit(_report_crash(error))
 
 
 class Verbs(typer.Typer):
-    """A Typer application whose commands are verbs."""
+    """A Typer application whose commands are functions of the form described above."""
 
     def __init__(self, cls: type[VerbGroup] = VerbGroup, **settings: Any) -> None:
-        plain: dict[str, Any] = {"add_completion": False, "rich_markup_mode": None, "pretty_exceptions_enable": False}
-        super().__init__(cls=cls, **plain, **settings)
+        defaults: dict[str, Any] = {"add_completion": False, "rich_markup_mode": None, "pretty_exceptions_enable": False}
+        super().__init__(cls=cls, **defaults, **settings)
 
     def verb(self, name: str | None = None, **settings: Any) -> Callable[[Verb], Verb]:
-        """Add a function as a verb; `settings` are those of `typer.Typer.command`."""
+        """Return a decorator that registers a function as a command; `settings` go to `typer.Typer.command`."""
 
         def add(function: Verb) -> Verb:
             self.command(name or function.__name__, cls=VerbCommand, **settings)(_as_callback(function))
@@ -135,22 +140,31 @@ class Verbs(typer.Typer):
         return add
 
 
+def _check_quoted(ctx: Any, option_names: list[str], args: list[str]) -> None:
+    """Fail if an option that takes a command line is followed by more than one word."""
+    index = next((index for index, word in enumerate(args) if word in option_names), len(args))
+    words = list(takewhile(lambda word: not word.startswith("-"), args[index + 1 :]))
+    if len(words) > 1:
+        ctx.fail(f'Put the whole command in quotes: {args[index]} "{" ".join(words)}"')
+
+
 def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
-    """Add the options of `votesync` itself, each without the names that the verb uses otherwise (`tail -f`)."""
+    """Add the global options to a command's own, leaving out option names that the command uses itself (`tail -f`)."""
     root = ctx.find_root().command
     if root is ctx.command:
         return own
     taken = {name for param in own for name in param.opts}
-    shared = [copy(option) for option in root.params if option.name in {field.name for field in fields(Common)}]
+    global_names = {field.name for field in fields(Common)}
+    shared = [copy(option) for option in root.params if option.name in global_names]
     for option in shared:
         option.opts = [name for name in option.opts if name not in taken]
     return [*own[:-1], *shared, own[-1]]  # --help is the last one
 
 
 def _as_callback(function: Verb) -> Callable[..., None]:
-    """The function as Typer calls it: a context in place of `common`, and the fields of a dataclass as options of their own."""
+    """Wrap a command's function for Typer: `common` becomes a context, and each field of a dataclass becomes an option."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
-    groups = {parameter.name: _members(parameter.annotation) for parameter in own}
+    groups = {parameter.name: _group_options(parameter.annotation) for parameter in own}
 
     def call(ctx: typer.Context, **values: Any) -> None:
         for group in own:
@@ -167,23 +181,25 @@ def _as_callback(function: Verb) -> Callable[..., None]:
     return call
 
 
-def _members(annotation: Any) -> list[inspect.Parameter]:
-    """The options of a group, which is a dataclass or lists its `parameters`; none for any other type."""
+def _group_options(annotation: Any) -> list[inspect.Parameter]:
+    """Return the options of a group, which is a dataclass or has a `parameters` method. Any other type has none."""
     if hasattr(annotation, "parameters"):
         return list(annotation.parameters())
-    is_group = bool(is_dataclass(annotation))
-    return list(inspect.signature(annotation, eval_str=True).parameters.values()) if is_group else []
+    if isinstance(annotation, type) and is_dataclass(annotation):
+        return list(inspect.signature(annotation, eval_str=True).parameters.values())
+    return []
 
 
 def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:
-    """Call a verb and print its results as they come. Returns the first exit code that is not 0."""
+    """Call a command's function and print its results as they come. Return the first exit code that is not 0."""
     settle_streams(json=common.json)
     try:
         outcome = function(common, **own)
         if outcome is None or isinstance(outcome, int):
             return int(outcome or 0)
         results: Iterable[Any] = outcome if isinstance(outcome, Iterator) else (outcome,)
-        return next(filter(None, [_print(result, common) for result in results]), 0)
+        exit_codes = [_print_result(result, common) for result in results]
+        return next((code for code in exit_codes if code), 0)
     except OSError as error:
         if not platform.is_reader_gone(error):
             raise
@@ -192,8 +208,8 @@ def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:
         return 0
 
 
-def _print(result: Any, common: Common) -> int:
-    """Print a result as JSON Lines, or as `views` shows it. Returns its exit code."""
+def _print_result(result: Any, common: Common) -> int:
+    """Print a result as JSON Lines or as text. Return its exit code."""
     if common.json:
         import json
 
@@ -210,28 +226,34 @@ def _print(result: Any, common: Common) -> int:
 
 
 def print_error(error: VotesyncError) -> int:
-    """Print an error and its hint. Returns the exit code."""
-    sys.stderr.write(f"votesync: {error.message}\n{error.hint}\n" if error.hint else f"votesync: {error.message}\n")
+    """Print an error and its hint. Return the exit code."""
+    text = f"votesync: {error.message}\n"
+    if error.hint:
+        text += f"{error.hint}\n"
+    sys.stderr.write(text)
     return error.exit_code
 
 
-def _crashed(error: Exception) -> int:
-    """Explain an error that no verb expected. Returns the exit code."""
+def _report_crash(error: Exception) -> int:
+    """Report an error that no command expected. Return the exit code."""
     cause: BaseException | None = error
     while cause is not None:
-        if isinstance(cause, KeyboardInterrupt):  # a second Ctrl-C surfaces as the complaint of a lock
+        if isinstance(cause, KeyboardInterrupt):  # a second Ctrl-C can surface as an error from a lock
             return 130
         cause = cause.__cause__ or cause.__context__
-    if isinstance(error, OSError) and (fault := _explained(error)):
+    if isinstance(error, OSError) and (fault := _explain_os_error(error)):
         return print_error(fault)
-    with tempfile.NamedTemporaryFile("w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8") as kept:
-        traceback.print_exception(error, file=kept)
+    with tempfile.NamedTemporaryFile(
+        "w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8"
+    ) as crash_file:
+        traceback.print_exception(error, file=crash_file)
     what = "".join(traceback.format_exception_only(error)).strip()
-    sys.stderr.write(f"votesync: internal error: {what}\nPlease report it and attach {kept.name}.\n")
+    sys.stderr.write(f"votesync: internal error: {what}\nPlease report it and attach {crash_file.name}.\n")
     return 1
 
 
-def _explained(error: OSError) -> EnvironmentFault | None:
+def _explain_os_error(error: OSError) -> EnvironmentFault | None:
+    """Return an error with a hint for a common `OSError`, or None if there is nothing helpful to say."""
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
         return EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
     if isinstance(error, FileNotFoundError):

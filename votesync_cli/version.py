@@ -1,4 +1,4 @@
-"""The version of this votesync, with the commit that it was made from where that is known."""
+"""The version of this votesync, with its commit if that is known."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _COMMIT = _HERE / "commit.txt"  # written into packages by hatch_build.py
 
 
 def full_version() -> str:
-    """`0.2.0 (549f58a)`: in a checkout, the commit is git's; in a package, that of the checkout it was built from."""
+    """Return a version such as `0.2.0 (549f58a)`. The commit comes from git, or in a package from the build."""
     commit = checked_out() if (_HERE.parent / ".git").exists() else ""
     if not commit and _COMMIT.is_file():
         commit = _COMMIT.read_text(encoding="ascii").strip()
@@ -20,5 +20,5 @@ def full_version() -> str:
 
 
 def checked_out() -> str:
-    """The commit of this checkout, with `-dirty` behind it if files were changed; empty without git."""
+    """Return the commit of this checkout, followed by `-dirty` if files were changed. Return "" without git."""
     return output_of(["git", "describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"], cwd=_HERE)

@@ -1,1 +1,1 @@
-"""What verbs do to a cluster, without options or output, so that no verb has to call another one."""
+"""Operations on a cluster that several commands share, so that no command has to call another one."""

@@ -9,9 +9,9 @@ from votesync_cli.errors import UsageError
 
 
 def load_access(file: Path) -> Access:
-    """Return the content of a file of `votesync access`.
+    """Read a file that `votesync access` wrote.
 
-    Raises: UsageError if it is none.
+    Raises: UsageError if it is not a valid access file.
     """
     try:
         return read_access(str(file))

@@ -1,4 +1,4 @@
-"""Drafts and saves the compose file. A file that somebody else wrote or edited is never lost."""
+"""Drafts and saves the compose file. A file that the user wrote or edited is never lost."""
 
 from __future__ import annotations
 
@@ -36,73 +36,84 @@ from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
-# What is asked for now ends what was asked for earlier and cannot go with it.
-_ENDS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
-OTHERS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
+# Giving one of these options turns off the stored setting that conflicts with it.
+_CONFLICTS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
+_NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
 
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """The text of a compose file, what it describes, and whether it must be written. `whose` is the old file's author."""
+    """The text of a compose file, the project it describes, and whether it must be written. `author` wrote the old file."""
 
     text: str
     project: ComposeProject
     write: bool
-    whose: Authorship | None
+    author: Authorship | None
 
 
 def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bool = False, fresh: bool = False) -> Draft:
-    """The compose file that fits the options. Missing options are taken from the existing file, or are the defaults if `anew`.
+    """Return the compose file for these options, without writing it.
 
-    `fresh`: the cluster starts over, so its first members are all of its nodes.
+    Missing options are taken from the existing file, or from the defaults if `from_defaults` is set. With `fresh`, the
+    cluster starts over, so all of its nodes are initial members.
 
-    Raises: UsageError where that would change a file that is not ours, ComposeFileError.
+    Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
-    # Several hosts have no directory in common, and other machines reach their ports.
-    on_hosts = {"copies": True, "listen": "0.0.0.0"} if common.engine in choice.ELSEWHERE else {}
-    asked = {**on_hosts, **options}
-    old, stored = _existing(compose_file(common), force=force, anew=anew)
-    whose = authorship(old) if old is not None else None
+    requested = dict(options)
+    if common.engine in choice.ELSEWHERE:
+        # Remote hosts share no directory, and their ports must be reachable from other machines.
+        requested = {"copies": True, "listen": "0.0.0.0", **options}
+    old_text, stored = _read_existing(compose_file(common), force=force, from_defaults=anew)
+    author = authorship(old_text) if old_text is not None else None
     settings = {} if anew else stored
-    if old is not None and whose in OTHERS and not force:
-        different = sorted(name for name, value in asked.items() if settings.get(name) != value)
+    if old_text is not None and author in _NOT_OURS and not force:
+        different = sorted(name for name, value in requested.items() if settings.get(name) != value)
         changed = [flag_of(name) for name in different]
         if not anew and not changed:
-            project = _parsed(common, old)
-            _note_other_version(project)
-            return Draft(old, project, False, whose)
+            project = _parse_project(common, old_text)
+            _warn_of_other_version(project)
+            return Draft(old_text, project, False, author)
         raise UsageError(
-            f"{', '.join(changed) or 'This'} would replace {compose_file(common)}, which {OTHERS[whose]}.",
+            f"{', '.join(changed) or 'This'} would replace {compose_file(common)}, which {_NOT_OURS[author]}.",
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
-    spec = _spec(common, settings, asked, _user(common, None if anew else old))
+    user = _service_user(common, None if anew else old_text)
+    spec = _build_spec(common, settings, requested, user)
     state_dir = compose_file(common).parent / ".votesync"
     generation = max(spec.generation, noted_generation(state_dir))
-    spec = replace(spec, first=None if fresh else _first(common, stored, spec), generation=generation)
+    first = None if fresh else _initial_node_count(common, stored, spec)
+    spec = replace(spec, first=first, generation=generation)
     has_compacted = not fresh and is_compacted(state_dir)
     text = render(spec, is_compacted=has_compacted)
-    project = _parsed(common, text)
+    project = _parse_project(common, text)
     if project.exposed is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted)
         project = load(compose_sources(common), common.project, text)
-    return Draft(text, project, text != old, whose)
+    return Draft(text, project, text != old_text, author)
 
 
-def _note_other_version(project: ComposeProject) -> None:
-    """An edited file keeps the name of its image, so running nodes look up to date whichever votesync started them."""
-    if re.fullmatch(REPOSITORY + ":[0-9a-f]{12}", project.image) and project.image != (image := image_name(project.base_image)):
+def _warn_of_other_version(project: ComposeProject) -> None:
+    """Print a note if an edited file names another version's image, which makes outdated nodes look up to date."""
+    if not re.fullmatch(REPOSITORY + ":[0-9a-f]{12}", project.image):
+        return
+    image = image_name(project.base_image)
+    if project.image != image:
         say(f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}.")
 
 
-def _first(common: Common, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
-    """With how many nodes the cluster of these journals started, if it has, or had meanwhile, another number.
+def _initial_node_count(common: Common, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
+    """Return the number of nodes that the cluster started with, or None if that number has never changed.
 
-    The old file may describe a cluster that never ran, so that is asked of the journals. `stored` are the old file's settings.
+    The journals are consulted, because the old file may describe a cluster that never ran. `stored` has the old
+    file's settings.
     """
-    started = None if spec.is_foreign else started_with(compose_file(common).parent / ".votesync")
+    if spec.is_foreign:  # custom nodes have no journals
+        return None
+    started = started_with(compose_file(common).parent / ".votesync")
     if started is None:
         return None
-    if isinstance(first := stored.get("first"), int):
+    first = stored.get("first")
+    if isinstance(first, int):
         return first
     return started if started != spec.nodes else None
 
@@ -112,16 +123,17 @@ def save_draft(draft: Draft) -> None:
 
     Raises: EnvironmentFault.
     """
-    path, project = draft.project.file, draft.project
+    project = draft.project
+    path = project.file
     if draft.write:
-        if draft.whose in OTHERS:
-            kept = path.with_name(path.name + ".old")
-            with using(kept):
-                shutil.copyfile(path, kept)
-                give(kept)
-            say(f"Kept the old file as {kept.name}.")
-        write_file(path.resolve(), draft.text)  # a link stays one
-        say(f"{'Wrote' if draft.whose is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
+        if draft.author in _NOT_OURS:
+            backup = path.with_name(path.name + ".old")
+            with using(backup):
+                shutil.copyfile(path, backup)
+                give(backup)
+            say(f"Kept the old file as {backup.name}.")
+        write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
+        say(f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
     if note := open_state_dir(project.state_dir):
         say(f"note: {note}")
     _make_certificates(project)
@@ -133,17 +145,17 @@ def save_draft(draft: Draft) -> None:
 
 
 def _make_certificates(project: ComposeProject) -> None:
-    """The certificates that the services of the file want to find."""
+    """Create the certificates that the project's services need."""
     if any("TLS_CA" in service.environment for service in project.services):
-        from votesync_cli.project.authority import authority_of  # here, since most clusters need none
+        from votesync_cli.project.authority import authority_of  # imported late: most clusters have no TLS
 
         authority = authority_of(project)
         for node in project.nodes:
             authority.node(node.id)
 
 
-def _existing(path: Path, *, force: bool, anew: bool) -> tuple[str | None, Mapping[str, Any]]:
-    """The text of the existing file, and its settings. What is damaged and will be replaced is empty."""
+def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str | None, Mapping[str, Any]]:
+    """Return the text and the settings of the existing file. A damaged file that will be replaced has no settings."""
     if not os.path.lexists(path):
         return None, {}
     text = ""
@@ -151,15 +163,19 @@ def _existing(path: Path, *, force: bool, anew: bool) -> tuple[str | None, Mappi
         text = read_text(path)
         settings = Document((path.name, text)).settings if text else {}
     except ComposeFileError:
-        if force or (anew and text):
+        if force or (from_defaults and text):
             return text, {}
         raise
     return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
 
 
-def _user(common: Common, old: str | None) -> tuple[int, int]:
-    """Whom the services run as: the user, who is root in the containers of a rootless engine. What an `old` file says stays."""
-    user, match = person(), _USER.search(old or "")
+def _service_user(common: Common, old_text: str | None) -> tuple[int, int]:
+    """Return the uid and gid that the services run as: the user's, or root's inside the containers of rootless Docker.
+
+    The old file's value is kept if it is one of these two.
+    """
+    user = person()
+    match = _USER.search(old_text or "")
     before = (int(match[1]), int(match[2])) if match is not None else None
     if before in {user, (0, 0)}:
         return before
@@ -169,27 +185,33 @@ def _user(common: Common, old: str | None) -> tuple[int, int]:
     return user
 
 
-def _spec(common: Common, settings: Mapping[str, Any], asked: Mapping[str, Any], user: tuple[int, int]) -> ClusterSpec:
+def _build_spec(
+    common: Common, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
+) -> ClusterSpec:
+    """Merge the requested options into the stored settings."""
     base = os.environ.get("VOTESYNC_BASE_IMAGE")
     cluster = settings.get("cluster")
     name = cluster if isinstance(cluster, str) else name_of(common)[:63]
-    asked = {"base_image": base, **asked} if base else asked
-    ended = {_ENDS[option] for option, value in asked.items() if value and option in _ENDS}
-    settings = {option: value for option, value in settings.items() if option not in ended}
-    if not asked.keys().isdisjoint({"node", "node_image"}):  # another node: nothing of the one before applies
-        asked = {**asked, "node_dir": _here(compose_file(common).parent.resolve())}
+    if base:
+        requested = {"base_image": base, **requested}
+    overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
+    settings = {option: value for option, value in settings.items() if option not in overridden}
+    if not requested.keys().isdisjoint({"node", "node_image"}):  # a new custom node: drop the old one's settings
+        requested = {**requested, "node_dir": _working_directory_from(compose_file(common).parent.resolve())}
         settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
-    spec = spec_from(settings, asked, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
+    spec = spec_from(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
     return replace(spec, image=image_name(spec.base_image))
 
 
-def _here(directory: Path) -> str:
-    """This directory, where the command of `--node` works, as the compose file in `directory` names it."""
-    here = Path.cwd()
-    return f"./{here.relative_to(directory)}".removesuffix("/.") if here.is_relative_to(directory) else str(here)
+def _working_directory_from(directory: Path) -> str:
+    """Return the current directory, where the `--node` command runs, as a path for the compose file in `directory`."""
+    current = Path.cwd()
+    if current.is_relative_to(directory):
+        return f"./{current.relative_to(directory)}".removesuffix("/.")
+    return str(current)
 
 
-def _parsed(common: Common, text: str) -> ComposeProject:
+def _parse_project(common: Common, text: str) -> ComposeProject:
     project = load(compose_sources(common), common.project, text)
     for note in project.notes:
         say(f"note: {note}")

@@ -1,4 +1,4 @@
-"""Turns a case into its diagram and its page, and saves pages."""
+"""Builds the timeline and the interactive page of a run, and saves pages."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
 def votes_to_draw(case: Case, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
-    """Decode some rounds of a case, and the clients' histories if they are wanted. Raises: Inconclusive if it has no votes."""
+    """Decode some rounds of a run, and optionally the clients' histories. Raises: Inconclusive if it has no votes."""
     if (custom := read_custom_run(case, index)) is not None:
         return custom
     recording = index.read_rounds(rounds)
@@ -38,20 +38,21 @@ def votes_to_draw(case: Case, index: VoteLogIndex, rounds: range, *, with_messag
 
 
 def has_violations(verdict: VerdictRows) -> bool:
-    """Return whether a verdict has something to mark in a diagram, which may take the clients' histories."""
+    """Return whether a verdict has violations. Marking them in a diagram may need the clients' histories."""
     return any(row.get("status") == "FAIL" for row in verdict)
 
 
 def whole_run_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
-    """Return the pieces of the interactive page for all rounds of a case. Raises: Inconclusive if it has no votes."""
+    """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
     if len(index.split_rounds()) > 1:
         return _write_long_page(case, index, verdict)
     recording = votes_to_draw(case, index, index.rounds, with_messages=has_violations(verdict))
-    return iter([run_page(case, recording, verdict, diagram_of(case, recording, verdict))])
+    timeline = diagram_of(case, recording, verdict)
+    return iter([run_page(case, recording, verdict, timeline)])
 
 
 def _write_long_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
-    """Yield the page while the rounds are read. Its data begins with their rows, since the rest is known only at the end."""
+    """Yield the page while the rounds are read. The rounds come first in its data; the rest is known only at the end."""
     placeholder = {"data": "follows"}
     head, _, tail = page_with(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
@@ -60,12 +61,13 @@ def _write_long_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> I
     separator = ""
     for window in read_windows(index):
         if rows := long_page.add_window(window):
-            yield separator + encode_data(rows)[1:-1]
+            yield separator + encode_data(rows)[1:-1]  # without the list's brackets
             separator = ","
     if has_violations(verdict):
         add_histories(outline, case.history_lines())
         mark(long_page.picture, outline, verdict, case.lines(), long_page.rounds_by_offset)
-    yield "]," + encode_data(describe_run(long_page.picture, case.title, verdict, long_page.finish()))[1:] + tail
+    summary = describe_run(long_page.picture, case.title, verdict, long_page.finish())
+    yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
 def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
@@ -73,30 +75,31 @@ def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
     return map(index.read_rounds, track(index.split_rounds(), "Reading the rounds"))
 
 
-def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, choice: DiagramScope = EVERYTHING) -> Timeline:
-    """The run as a diagram, with the violations of the verdict marked."""
+def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, scope: DiagramScope = EVERYTHING) -> Timeline:
+    """Return the timeline of a run, with the verdict's violations marked."""
     if recording.custom is None:
-        picture = draw_timeline(recording, choice)
+        timeline = draw_timeline(recording, scope)
     else:
-        picture = draw_custom_run(recording, recording.custom, choice)
-        verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # it has marked all overlaps itself
-    mark(picture, recording, verdict, case.lines())
-    return picture
+        timeline = draw_custom_run(recording, recording.custom, scope)
+        verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
+    mark(timeline, recording, verdict, case.lines())
+    return timeline
 
 
-def run_page(case: Case, recording: Recording, verdict: VerdictRows, picture: Timeline) -> str:
-    """The diagram as an interactive page, with the messages in the file and the verdict."""
+def run_page(case: Case, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
+    """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = recording.rounds_by_offset
     lines = {numbers[round_.start]: entries(round_) for round_ in rounds_in(case.lines()) if round_.start in numbers}
-    return page_with(run_data(picture, case.title, verdict, lines, recording.events))
+    return page_with(run_data(timeline, case.title, verdict, lines, recording.events))
 
 
 def page_with(data: Mapping[str, Any]) -> str:
-    """The interactive page as one file."""
-    return assembled({name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PARTS}, data)[0]
+    """Return the interactive page for this data as one self-contained HTML document."""
+    templates = {name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PARTS}
+    return assembled(templates, data)[0]
 
 
 def save_page(path: Path, parts: Iterable[str]) -> None:
-    """Write a file, and say so."""
+    """Write a file, and report its path and size."""
     project_files.write_parts(path, parts)
     say(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -1,7 +1,8 @@
-"""Recovers a cluster in two phases, so that an interruption at any point does no harm (rule 112).
+"""Recovers a cluster in two phases, so that an interruption at any point does no harm (invariant 112).
 
-`prepare` writes the new journals and the new file beside the old ones, and ends by writing a plan. Until then the old cluster
-is untouched. `install` puts everything in place; each of its steps can be repeated, and `up` refuses until all are done.
+`prepare_recovery` writes the new journals and the new file beside the old ones, and ends by writing a plan. Until then the
+old cluster is untouched. `install_recovery` puts everything in place; each of its steps can be repeated, and `up` refuses to
+start until all are done.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _CHUNK = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All that `install` needs. `identities` (of the new journals) and `old_keys` are hexadecimal, by service."""
+    """Everything that `install_recovery` needs. `identities` (of the new journals) and `old_keys` are hex, by service."""
 
     engine: str
     generation: int
@@ -96,10 +97,11 @@ def prepare(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[Pl
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR
                 shutil.copytree(journal, _staged_dir(project, node) / JOURNAL_DIR, copy_function=os.link)
-            _give_tree(_staged_dir(project, node), user_of(node))
+            _chown_tree(_staged_dir(project, node), user_of(node))
         lost_acks = _stage_histories(project, rebuilt.salvage)
     identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
-    plan = Plan(engine.name, generation, journals.timestamp(), rebuilt.salvage.log.last.end, lost_acks, identities, old_keys)
+    size = rebuilt.salvage.log.last.end
+    plan = Plan(engine.name, generation, journals.timestamp(), size, lost_acks, identities, old_keys)
     write_file(staging.plan, json.dumps(asdict(plan), indent=1) + "\n")
     return plan, rebuilt.salvage
 
@@ -126,10 +128,10 @@ def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
 
 
 def _staged_dir(project: ComposeProject, node: Service) -> Path:
-    return _near_data_dir(project, node, RecoveryDir(project).path, "recovered")
+    return _path_on_same_disk(project, node, RecoveryDir(project).path, "recovered")
 
 
-def _near_data_dir(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
+def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
     """Return a path to or from which a data directory can be renamed: below `usual`, unless it may be on another disk."""
     data_dir = data_dir_of(node).resolve()
     if data_dir.is_relative_to(project.state_dir.resolve()):
@@ -137,7 +139,7 @@ def _near_data_dir(project: ComposeProject, node: Service, usual: Path, suffix: 
     return data_dir.with_name(f"{data_dir.name}-{suffix}")
 
 
-def _give_tree(directory: Path, owner: tuple[int, int] | None) -> None:
+def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
     for path in (directory, *directory.rglob("*")):
         give(path, owner)
 
@@ -195,13 +197,13 @@ def _install_journals(project: ComposeProject, plan: Plan) -> None:
         if not staged.exists():
             continue  # installed before an interruption
         if data_dir.exists():
-            _rename(data_dir, _near_data_dir(project, node, old, old.name))
+            _rename(data_dir, _path_on_same_disk(project, node, old, old.name))
         make_directory(data_dir.parent)
         _rename(staged, data_dir)
 
 
 def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int, int] | None) -> None:
-    """Make `output` equal to the recovered file. If it is its beginning, it is continued, so that its readers go on."""
+    """Make `output` equal to the recovered file. If it is a prefix of that, append to it, so that its readers continue."""
     if output.exists() and not starts_with(recovered, output):
         kept = output.with_name(f"output-{stamp}.txt")
         _rename(output, kept)

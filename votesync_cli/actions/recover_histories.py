@@ -1,6 +1,7 @@
-"""Finds acknowledged messages that a recovery loses, and takes these acknowledgements back in the clients' histories.
+"""Finds acknowledged messages that a recovery loses, and retracts those acknowledgements in the clients' histories.
 
-The history then says that the outcome is unknown. A client of the compose file sends such a message again when it starts.
+The history then says that the outcome is unknown. A client of the compose file sends such a message again when it
+starts.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ LastSeq = Callable[[str], int]  # the number of a session's last message in the 
 
 
 def count_lost_acks(history: Path, last_seq: LastSeq) -> dict[Path, int]:
-    """Return the histories in a directory that have acknowledgements for lost messages, each with their number.
+    """Return the number of lost acknowledged messages for each history in a directory that has any.
 
     Raises: OSError.
     """
@@ -36,17 +37,17 @@ def write_amended(source: Path, target: Path, last_seq: LastSeq) -> None:
     Raises: OSError.
     """
     affected = set()
-    with source.open("rb") as lines, target.open("wb") as out:
+    with source.open("rb") as lines, target.open("wb") as output:
         for line in lines:
             event = next(read_events([line]), {})
             if _is_lost_ack(event, last_seq):
                 affected.add(event["session"])
                 kept = {name: value for name, value in event.items() if name not in {"round", "offset"}}
-                out.write(_encode(kept | {"event": "unknown"}))
+                output.write(_encode(kept | {"event": "unknown"}))
             elif event.get("event") == "done" and str(event.get("session")) in affected:
-                out.write(_encode(event | {"complete": False}))
+                output.write(_encode(event | {"complete": False}))
             else:
-                out.write(line)
+                output.write(line)
 
 
 def _is_lost_ack(event: dict[str, Any], last_seq: LastSeq) -> bool:

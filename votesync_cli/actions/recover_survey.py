@@ -40,7 +40,7 @@ class Survey:
 
 @contextlib.contextmanager
 def reading_survivors(project: ComposeProject) -> Iterator[None]:
-    """Turn the errors of journals and disks into those of the command line."""
+    """Convert errors from journals and disks into command-line errors."""
     try:
         yield
     except NodeError as error:
@@ -54,11 +54,12 @@ def reading_survivors(project: ComposeProject) -> Iterator[None]:
 def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
     """Examine all journals and copies.
 
-    Raises: CheckFailed while the cluster can go on by itself (rule 112); VotesyncError.
+    Raises: CheckFailed while the cluster can still continue without a recovery (invariant 112); VotesyncError.
     """
     observed = {service.service: service for service in engine.observe(project) if service.role == "node"}
     _refuse_working_cluster(engine, project, observed)
     configs = {node.id: _config_of(project, node) for node in project.nodes}
+    first_config = configs[project.nodes[0].id]
     with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, reading_survivors(project):
         states = engine.fetch_states(project, Path(directory))
         for problem in engine.fetch(project):
@@ -67,12 +68,12 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
         for node, data_dir in _data_dirs(project).items():
             name = node_service(node)
             state_dir = data_dir if states is None else states / name
-            survivor = examine(old_journal(configs[project.nodes[0].id].cluster_tag, node, str(data_dir), str(state_dir)))
+            survivor = examine(old_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir)))
             if survivor.problem and name in observed and observed[name].problem:
                 survivor.problem = observed[name].problem.removesuffix(".")
             survivors.append(survivor)
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in old_outputs(project)]
-    survey = Survey(configs, survivors, files, count_voters(survivors, configs[project.nodes[0].id].peers))
+    survey = Survey(configs, survivors, files, count_voters(survivors, first_config.peers))
     _refuse_needless_recovery(survey)
     return survey
 
@@ -115,7 +116,7 @@ def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
 
 
 def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, Observed]) -> None:
-    """Refuse if the running nodes have a leader, or if journals on other hosts cannot be looked at."""
+    """Refuse if the running nodes have a leader, or if journals on other hosts cannot be examined."""
     if not observed and engine.name in choice.ELSEWHERE:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
@@ -123,18 +124,20 @@ def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: M
             "The journals on other hosts can only be examined through their services, and there are none.",
             "Run `votesync up --no-wait`, then `votesync recover` again.",
         )
-    for node in ask_nodes(engine, project, 5.0) if observed else ():
+    nodes = ask_nodes(engine, project, 5.0) if observed else ()
+    for node in nodes:
         if node.is_healthy and _reaches_majority(node):
             raise CheckFailed(
                 f"The cluster still has a majority: {node.name} is healthy.",
-                "To put a new node in the place of a lost one, run `votesync replace NODE`.",
+                "To replace a lost node, run `votesync replace NODE`.",
             )
 
 
 def _reaches_majority(node: NodeStatus) -> bool:
-    """Whether a node is connected to a majority. It goes on to call itself healthy for a moment after it has lost that."""
+    """Return whether a node is connected to a majority. It still reports itself healthy for a moment after losing one."""
     peers = node.get("peers", {}).values()
-    return 2 * (1 + sum(1 for peer in peers if peer.get("connected"))) > 1 + len(peers)
+    reachable = 1 + sum(1 for peer in peers if peer.get("connected"))  # including the node itself
+    return 2 * reachable > 1 + len(peers)
 
 
 def _refuse_needless_recovery(survey: Survey) -> None:

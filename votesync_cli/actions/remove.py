@@ -16,7 +16,7 @@ from votesync_cli.runs import recorder, store
 
 @dataclass(frozen=True, slots=True)
 class Removed:
-    """The services that were removed, what else went with them, and the run that was recorded."""
+    """The removed services, the other resources removed with them, and the run that was recorded."""
 
     services: Sequence[str]
     others: Sequence[str]
@@ -28,6 +28,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
 
     Raises: VotesyncError.
     """
+    # Clients first, then nodes; highest id first.
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
     stop_all(engine, project, services)
@@ -47,15 +48,16 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     return Removed([service.service for service in services], others, run)
 
 
-def stop_all(engine: Engine, project: ComposeProject, there: Sequence[Observed], *, is_last_try: bool = False) -> None:
+def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Observed], *, is_last_try: bool = False) -> None:
     """Stop the clients, then all nodes at once; otherwise the remaining nodes would start an election.
 
-    Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError of the first that it could not stop.
+    Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError for the first that cannot be stopped.
     """
     grace = {service.name: service.stop_grace_period for service in project.services}
     for role in ("client", "node"):
-        running = [observed for observed in there if observed.role == role and observed.state in {"running", "restarting"}]
-        names = [observed.service for observed in running if not observed.problem]  # the others cannot be reached, only removed
+        running = [observed for observed in services if observed.role == role and observed.state in {"running", "restarting"}]
+        # A service with a problem cannot be reached, only removed.
+        names = [observed.service for observed in running if not observed.problem]
         _, errors = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
         if errors and is_last_try:
             raise next(iter(errors.values()))

@@ -19,8 +19,8 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, Vot
 from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject, Service
 
-_SLOWEST = 50  # lines per second; a client that takes longer counts as lost
-_STARTUP = 10.0  # seconds
+_MIN_LINES_PER_SECOND = 50  # a slower client counts as lost
+_STARTUP_SECONDS = 10.0
 
 
 class LineBatch(NamedTuple):
@@ -38,17 +38,18 @@ Route = Callable[[LineBatch], Replies]
 
 
 def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
-    """Send from this machine, with what a file of `votesync access` says."""
-    from node_runtime.client.send import Order, send_now  # here, since most lines are sent next to a node
+    """Return a route that sends from this machine, using an access file."""
+    from node_runtime.client.send import Order, send_now  # imported late: most lines are sent next to a node
     from votesync_cli.actions.access_file import load_access
 
     access = load_access(file)
-    nodes = sorted(access.nodes, key=lambda entry: str(entry[0]) != node)
+    nodes = sorted(access.nodes, key=lambda entry: str(entry[0]) != node)  # the requested node first
     if node is not None and str(nodes[0][0]) != node:
         raise UsageError(f"{file} does not list node {node}.", f"Nodes: {', '.join(str(entry) for entry, _ in access.nodes)}.")
 
     def send(batch: LineBatch) -> Replies:
-        order = Order(nodes if failover else nodes[:1], batch.session, batch.first, timeout=batch.timeout, time=batch.time)
+        targets = nodes if failover else nodes[:1]
+        order = Order(targets, batch.session, batch.first, timeout=batch.timeout, time=batch.time)
         lines = [line.rstrip("\r") for line in batch.data.decode(errors="surrogateescape").split("\n")[:-1]]
         return send_now(replace(order, cluster=access.cluster, credentials=access.credentials), lines)
 
@@ -56,12 +57,15 @@ def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
 
 
 def next_to_nodes(engine: Engine, project: ComposeProject, node: str | None, *, failover: bool) -> Route:
-    """Send from next to this node, or the first one that is running. The route raises CommandFailed where none is."""
+    """Return a route that runs the client next to `node`, or else next to the first running node.
+
+    The route raises CommandFailed if no node is running.
+    """
     preferred = project.find_node(node) if node is not None else None
 
     def send(batch: LineBatch) -> Replies:
         nonlocal preferred
-        nodes = sorted(running_nodes(engine, project), key=lambda service: service != preferred)
+        nodes = sorted(running_nodes(engine, project), key=lambda service: service != preferred)  # the preferred one first
         if preferred is not None and preferred not in nodes:
             if not failover:
                 raise CommandFailed(f"{preferred.title} is not running.", f"Run `votesync start {preferred.id}` first.")
@@ -75,11 +79,14 @@ def next_to_nodes(engine: Engine, project: ComposeProject, node: str | None, *, 
 def run_client(engine: Engine, project: ComposeProject, nodes: Sequence[Service], batch: LineBatch) -> Replies:
     """Run the client next to one node after another until every line has a reply.
 
-    Raises: EnvironmentFault where its disk is full, CommandFailed where it cannot be run next to any of them.
+    Raises: EnvironmentFault if its disk is full; CommandFailed if it cannot be run next to any node.
     """
     command = ["python", "-m", "node_runtime", "client", "send", f"--session={batch.session}", f"--timeout={batch.timeout}"]
     command += [f"--time={batch.time}", *(f"--node={node.id}={node.client_address}" for node in nodes)]
-    count, acks, refused = batch.data.count(b"\n"), dict[int, Any](), Replies()
+    count = batch.data.count(b"\n")
+    timeout = batch.timeout + _STARTUP_SECONDS + count / _MIN_LINES_PER_SECOND
+    acks: dict[int, Any] = {}
+    refused: Replies = []
     problem: VotesyncError | None = None
     for node in nodes:
         first = batch.first or min(acks, default=None)  # the first ack of an older session numbers its lines
@@ -87,32 +94,34 @@ def run_client(engine: Engine, project: ComposeProject, nodes: Sequence[Service]
             break  # lines may have been accepted, and without their numbers a second run could duplicate them
         numbered = command if first is None else [*command, f"--first={first}"]
         try:
-            finished = engine.run(project, node.name, numbered, batch.data, batch.timeout + _STARTUP + count / _SLOWEST)
+            finished = engine.run(project, node.name, numbered, batch.data, timeout)
         except VotesyncError as error:
             problem = error
             continue
-        replies = list(_replies(finished.stdout))
+        replies = list(_parse_replies(finished.stdout))
         acks = {reply["seq"]: reply for reply in replies if reply.get("ok")} | acks
         refused = [reply for reply in replies if not reply.get("ok")]
-        if len(acks) + len(refused) >= count or ((acks or refused) and finished.code in (0, 1, 2)):
+        all_answered = len(acks) + len(refused) >= count
+        ended_normally = bool(acks or refused) and finished.code in (0, 1, 2)
+        if all_answered or ended_normally:
             problem = None
             break
-        why = finished.stderr.decode(errors="replace").strip().splitlines() or [f"exit code {finished.code}"]
-        problem = CommandFailed(f"The client next to {node.title} failed: {why[-1]}.", "See `votesync ps`.")
+        reason = finished.stderr.decode(errors="replace").strip().splitlines() or [f"exit code {finished.code}"]
+        problem = CommandFailed(f"The client next to {node.title} failed: {reason[-1]}.", "See `votesync ps`.")
         say(f"Lost {node.title}. Trying another node.")
     if problem is not None and not acks:
         raise problem
     return [*(acks[seq] for seq in sorted(acks)), *refused]
 
 
-def _replies(output: bytes) -> Iterator[dict[str, Any]]:
-    """The client's replies. Raises: EnvironmentFault, CommandFailed where it says that it cannot go on."""
+def _parse_replies(output: bytes) -> Iterator[dict[str, Any]]:
+    """Yield the client's replies. Raises: EnvironmentFault or CommandFailed if it reports that it cannot continue."""
     for line in output.splitlines():
         with contextlib.suppress(ValueError):  # the client died while it wrote this
             match json.loads(line):
-                case {"event": "failed", "error": why, "file": str(file)}:
-                    raise EnvironmentFault(f"Cannot write {file}: {why}.", "Free some disk space and try again.")
-                case {"event": "failed", "error": why}:
-                    raise CommandFailed(f"Cannot send: {why}.", "See `votesync status`.")
+                case {"event": "failed", "error": reason, "file": str(file)}:
+                    raise EnvironmentFault(f"Cannot write {file}: {reason}.", "Free some disk space and try again.")
+                case {"event": "failed", "error": reason}:
+                    raise CommandFailed(f"Cannot send: {reason}.", "See `votesync status`.")
                 case reply:
                     yield reply

@@ -26,12 +26,19 @@ _CLIENTS = "clients"
 
 
 class Action(NamedTuple):
-    """What a verb does to a service, and the states in which that is `refused` or already `done`."""
+    """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary."""
 
     past_tense: str
     run: Callable[[Engine, ComposeProject, str], None]
     refused: Sequence[str] = ()
     done: Sequence[str] = ()
+
+
+class _Outcome(NamedTuple):
+    """A service after an action, and whether the action had to do anything."""
+
+    service: Observed
+    has_changed: bool
 
 
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
@@ -57,69 +64,73 @@ ACTIONS = {
 }
 
 
-def act_on(common: Common, verb: str, nodes: Sequence[str]) -> Iterator[Said]:
+def act_on(common: Common, command: str, nodes: Sequence[str]) -> Iterator[Said]:
     """Apply one of the `ACTIONS` to all of these services at once.
 
-    Raises: UsageError for a service that does not exist, CommandFailed for one in a state that is `refused`; of several that
-    one word selects, such as `majority`, these are skipped.
+    Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
+    services, as `majority` does, those in such a state are skipped instead.
     """
-    action = ACTIONS[verb]
+    action = ACTIONS[command]
     with open_project(common) as (engine, project):
-        selected = [_select(engine, project, text) for text in nodes]
+        selected = [_select_services(engine, project, text) for text in nodes]
         targets = {service.name: service for services in selected for service in services}
-        named = {services[0].name for services in selected if len(services) == 1}
+        named_directly = {services[0].name for services in selected if len(services) == 1}
 
-        def apply(name: str) -> tuple[Observed, bool] | None:
+        def apply(name: str) -> _Outcome | None:
             before = existing(engine, project, name)
-            if before.state in action.refused and name not in named:
+            if before.state in action.refused and name not in named_directly:
                 return None
             if before.state in action.refused:
-                raise _refusal(verb, targets[name], before.state)
+                raise _wrong_state_error(command, targets[name], before.state)
             if before.state in action.done:
-                return before, False
+                return _Outcome(before, has_changed=False)
             action.run(engine, project, name)
-            return existing(engine, project, name), True
+            return _Outcome(existing(engine, project, name), has_changed=True)
 
         outcomes, errors = each(targets, apply)
     if not errors and not any(outcomes.values()):
-        raise CommandFailed(f"There is nothing to {verb}.", "See `votesync ps`.")
-    return _results(project, verb, filter(None, outcomes.values()), list(errors.values()), nodes)
+        raise CommandFailed(f"There is nothing to {command}.", "See `votesync ps`.")
+    return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), nodes)
 
 
-def _results(
-    project: ComposeProject, verb: str, done: Iterable[tuple[Observed, bool]], errors: list[VotesyncError], typed: Sequence[str]
+def _report_outcomes(
+    project: ComposeProject, command: str, done: Iterable[_Outcome], errors: list[VotesyncError], typed: Sequence[str]
 ) -> Iterator[Said]:
-    """A sentence for each service, whether it had to change or not; then the first error is raised.
+    """Yield a sentence for each service, changed or not, and then raise the first error.
 
-    Services that were `typed` by name are named so, too: the ids are one less.
+    A service that the user `typed` by name is also shown by name, because its id is one less than the number in it.
     """
     for service, has_changed in done:
         name = service.service
         if has_changed:
-            recorder.note_deed(project, verb, name)
+            recorder.note_deed(project, command, name)
         facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
-        what = project.find(name).title + (f" ({name})" if name in typed else "")
-        yield Said(verb, f"{ACTIONS[verb].past_tense if has_changed else f'Already {service.state}:'} {what}", facts)
+        title = project.find(name).title
+        if name in typed:
+            title += f" ({name})"
+        prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.state}:"
+        yield Said(command, f"{prefix} {title}", facts)
     for error in errors[1:]:
         say(error.message)
     if errors:
         raise errors[0]
 
 
-def _refusal(verb: str, service: Service, state: str) -> CommandFailed:
-    hint = f"Run `votesync {'unpause' if state in _PAUSED else 'start'} {service.name}` first."
-    return CommandFailed(f"Cannot {verb} {service.title}: it is {why_silent(state)}.", hint)
+def _wrong_state_error(command: str, service: Service, state: str) -> CommandFailed:
+    remedy = "unpause" if state in _PAUSED else "start"
+    hint = f"Run `votesync {remedy} {service.name}` first."
+    return CommandFailed(f"Cannot {command} {service.title}: it is {why_silent(state)}.", hint)
 
 
-def _select(engine: Engine, project: ComposeProject, text: str) -> list[Service]:
-    """The services that an id, a name or a role selects.
+def _select_services(engine: Engine, project: ComposeProject, text: str) -> list[Service]:
+    """Return the services that an id, a name or a role selects.
 
-    Raises: UsageError with the role that was probably meant.
+    Raises: UsageError, which suggests a similar role.
     """
     if text == _CLIENTS:
         return list(project.clients)
     if text in ROLES:
         return [project.find(str(node)) for node in nodes_with(engine, project, text)]
-    if all(service.name != text for service in project.services) and (near := nearest(text, (*ROLES, _CLIENTS))):
-        raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {near}?")
+    if all(service.name != text for service in project.services) and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
+        raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
     return [project.find(text)]

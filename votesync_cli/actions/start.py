@@ -27,7 +27,7 @@ from votesync_cli.runs import recorder
 
 
 class Started(NamedTuple):
-    """What was changed on which engine, and the status of the nodes if they were waited for."""
+    """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for."""
 
     project: ComposeProject
     engine: str
@@ -54,24 +54,26 @@ def start_cluster(
     with open_engine(common, project) as engine:
         refuse_second_engine(project, engine)
         with choice.alone(project):
-            run, before = Rollout(engine, project, time.monotonic() + timeout), engine.observe(project)
+            rollout = Rollout(engine, project, time.monotonic() + timeout)
+            before = engine.observe(project)
             steps = plan(project, before)
             if wait and rollback and not fresh:
                 refuse_outage(steps, before)
-            _settle_data(engine, project, before, fresh=fresh, wait=wait)
+            _prepare_data(engine, project, before, fresh=fresh, wait=wait)
             previous = as_it_ran(common, project)
-            run.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
+            rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
             save_draft(draft)
             begun = recorder.begin(engine, previous, steps, anew=not before)
-            run.before_removal = partial(recorder.last_words, engine, previous, begun)
-            with recorder.open_after(engine, project, {**options, "fresh": True} if fresh else options, begun):
-                nodes = execute_plan(run, steps, before, wait=wait, rollback=rollback)
+            rollout.before_removal = partial(recorder.last_words, engine, previous, begun)
+            recorded_options = {**options, "fresh": True} if fresh else options
+            with recorder.open_after(engine, project, recorded_options, begun):
+                nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
             _warn_of_frozen_outputs(project)
             return Started(project, engine.name, changes(steps), nodes)
 
 
 def _warn_of_frozen_outputs(project: ComposeProject) -> None:
-    """Say which files stay behind, because whoever reads them would wait for new messages in vain."""
+    """Warn of files that no node writes any more, because their readers would wait forever for new messages."""
     frozen = [str(from_here(path)) for path in journals.frozen_outputs(project)]
     if not frozen:
         return
@@ -81,7 +83,7 @@ def _warn_of_frozen_outputs(project: ComposeProject) -> None:
 
 
 def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:
-    """The project by the file that is about to be replaced, which says where its evidence is; the new one if there is none."""
+    """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
     try:
         return read_project(common)
     except VotesyncError:
@@ -93,33 +95,34 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> Non
 
     Raises: CommandFailed.
     """
-    silent = {service.service: service.problem for service in before if service.role == "node" and service.problem}
-    if silent and any(step.kind == "recreate" and step.role == "node" and step.service not in silent for step in steps):
-        name, problem = next(iter(silent.items()))
+    unreachable = {service.service: service.problem for service in before if service.role == "node" and service.problem}
+    recreated = [step.service for step in steps if step.kind == "recreate" and step.role == "node"]
+    if unreachable and any(service not in unreachable for service in recreated):
+        name, problem = next(iter(unreachable.items()))
         raise CommandFailed(
-            f"The nodes have to be created anew, but {name} would not come back: {problem}",
-            "Wait until it can, or go on without it: `votesync up --no-wait`.",
+            f"The nodes have to be recreated, but {name} would not come back: {problem}",
+            "Wait until it can, or continue without it: `votesync up --no-wait`.",
         )
 
 
 def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
     """Refuse to run the same nodes on a second engine, where they would use the same journals."""
     noted = choice.noted_engine(project)
-    # Where the other one does not answer, probably nothing runs, and the journals are locked anyway.
+    # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
     if noted is not None and noted != engine.name and choice.exists_on(noted, project):
         hint = f"Omit --engine, or run `votesync down --engine {noted}` first."
         raise CommandFailed(f"Project {project.name} already exists on the {noted} engine.", hint)
 
 
-def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
+def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
     """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
-    journals.check_free(
-        project, {service.service for service in before if service.state in {"running", "restarting", "paused"}}
-    )
+    active = {service.service for service in before if service.state in {"running", "restarting", "paused"}}
+    journals.check_free(project, active)
     if not fresh:
         check_recovery(project)
         journals.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
-        journals.check_majority(project, {one.service for one in before if (one.role, one.state) == ("node", "running")})
+        running_nodes = {service.service for service in before if service.role == "node" and service.state == "running"}
+        journals.check_majority(project, running_nodes)
         return
     if before:
         raise CommandFailed(
@@ -130,7 +133,7 @@ def _settle_data(engine: Engine, project: ComposeProject, before: Sequence[Obser
 
 
 def execute_plan(
-    run: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
+    rollout: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
 ) -> Sequence[NodeStatus] | None:
     """Start or update the nodes, change the members, and start the clients.
 
@@ -139,24 +142,24 @@ def execute_plan(
     """
     can_roll_back = rollback
     try:
-        _prepare_engine(run)
-        phases = _split_into_phases(run, steps)
-        run.carry_out(phases.immediate)
+        _prepare_engine(rollout)
+        phases = _split_into_phases(rollout, steps)
+        rollout.carry_out(phases.immediate)
         if phases.rolling:
             can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
-            roll(run, phases.rolling, wait=wait)
-        if run.project.has_changed:
+            roll(rollout, phases.rolling, wait=wait)
+        if rollout.project.has_changed:
             can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
-            _change_members(run, phases.leaving, wait=wait)
-        return _start_clients(run, phases.clients, wait=wait)
+            _change_members(rollout, phases.leaving, wait=wait)
+        return _start_clients(rollout, phases.clients, wait=wait)
     except VotesyncError:
         if can_roll_back:
-            _roll_back(run, is_new_project=not before)
+            _roll_back(rollout, is_new_project=not before)
         raise
     except KeyboardInterrupt:
         outcome = "what was already started keeps running"
         if can_roll_back:
-            _roll_back(run, is_new_project=not before)
+            _roll_back(rollout, is_new_project=not before)
             outcome = "the changes were rolled back"
         raise Interrupted(f"Interrupted: {outcome}.", "Run `votesync up` to try again.") from None
 
@@ -170,64 +173,71 @@ class _Phases(NamedTuple):
     clients: list[Operation]  # clients, which start when the cluster is ready
 
 
-def _prepare_engine(run: Rollout) -> None:
+def _prepare_engine(rollout: Rollout) -> None:
     """Record the engine and the number of members, and create what the services need."""
-    choice.note_engine(run.project, run.engine.name)
+    choice.note_engine(rollout.project, rollout.engine.name)
     started = time.monotonic()
-    run.engine.prepare(run.project)
-    run.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
-    journals.note_members(run.project)
+    rollout.engine.prepare(rollout.project)
+    rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+    journals.note_members(rollout.project)
 
 
-def _split_into_phases(run: Rollout, steps: Sequence[Operation]) -> _Phases:
+def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
     """Group the steps of a plan by when they run."""
     leaving = []
-    if run.project.has_changed:
+    if rollout.project.has_changed:
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
-    rolling = disruptive_steps(run, steps)
+    rolling = disruptive_steps(rollout, steps)
     clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
     immediate = [step for step in steps if step not in (*leaving, *rolling, *clients)]
     return _Phases(immediate, rolling, leaving, clients)
 
 
-def _change_members(run: Rollout, leaving: Sequence[Operation], *, wait: bool) -> None:
+def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: bool) -> None:
     """Add and remove members until the cluster has the nodes of the compose file."""
 
     def check_nodes() -> None:
         if wait:
-            run.check_alive("node")
+            rollout.check_alive("node")
 
     leaving_ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]  # cluster_sync_1 is node 0
-    converge(run.engine, run.project, run.deadline, partial(_retire, run, leaving), leaving=leaving_ids, check=check_nodes)
+    converge(
+        rollout.engine,
+        rollout.project,
+        rollout.deadline,
+        partial(_retire_node, rollout, leaving),
+        leaving=leaving_ids,
+        check=check_nodes,
+    )
 
 
-def _start_clients(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
+def _start_clients(rollout: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
     """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
     if not wait:
-        run.carry_out(steps)
+        rollout.carry_out(steps)
         return None
-    nodes = run.await_ready()
-    run.carry_out(steps)
-    run.check_alive("client")
+    nodes = rollout.await_ready()
+    rollout.carry_out(steps)
+    rollout.check_alive("client")
     return nodes
 
 
-def _retire(run: Rollout, leaving: Sequence[Operation], node: int) -> None:
+def _retire_node(rollout: Rollout, leaving: Sequence[Operation], node: int) -> None:
     """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
     service = node_service(node)
-    for line in run.engine.discard(run.project, [service]):
+    for line in rollout.engine.discard(rollout.project, [service]):
         say(line)
-    run.carry_out([step for step in leaving if step.service == service])
-    journals.retire(run.project, service, node)
+    rollout.carry_out([step for step in leaving if step.service == service])
+    journals.retire(rollout.project, service, node)
 
 
-def _roll_back(run: Rollout, *, is_new_project: bool) -> None:
-    """Undo what this run did. Raises: Interrupted after a second Ctrl-C."""
+def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
+    """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
     try:
-        run.undo(alone=is_new_project)
+        rollout.undo(alone=is_new_project)
         if is_new_project:
-            choice.note_engine(run.project, None)
-            if run.engine.name not in choice.ELSEWHERE:
-                journals.forget_members(run.project)
+            choice.note_engine(rollout.project, None)
+            if rollout.engine.name not in choice.ELSEWHERE:
+                journals.forget_members(rollout.project)
     except KeyboardInterrupt:
         raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None

@@ -1,4 +1,4 @@
-"""Watches a running cluster for `top` and `who`, and carries out what the keys of `top` ask for."""
+"""Watches a running cluster for `top` and `who`, and runs the actions bound to the keys of `top`."""
 
 from __future__ import annotations
 
@@ -29,31 +29,32 @@ from votesync_cli.votes.stream import VoteStream
 from votesync_cli.votes.text import clock
 from votesync_cli.votes.wording import phrase
 
-PAST = 60.0  # seconds of vote log behind the first screen of `top`,
-BACKLOG = 500  # but not more rounds: a busy cluster's last minute takes seconds to read
-SCROLLED = 200  # rounds to scroll through
-MARGIN = 2.0  # seconds before a round that may help to explain it
-STEP = 0.25  # seconds between two looks at what the logs say, and whether the screen was closed
-LOG_LINES = 500  # of a node's log
+HISTORY_SECONDS = 60.0  # how much of the vote logs is read for the first screen of `top`
+HISTORY_ROUNDS = 500  # a limit on that, since a busy cluster's last minute takes seconds to read
+SCROLLBACK_ROUNDS = 200
+CONTEXT_SECONDS = 2.0  # how long before a round events may help to explain it
+POLL_SECONDS = 0.25  # how often to read the logs and to check whether the screen was closed
+LOG_LINES = 500  # how much of a node's log is shown
 
 
 def board_now(engine: Engine, project: ComposeProject, past: float, timeout: float) -> Board:
-    """The cluster now, with what its vote logs say of the `past` seconds."""
+    """Return a snapshot of the cluster, using the last `past` seconds of its vote logs."""
     nodes = ask_nodes(engine, project, timeout)
-    stream, meter = VoteStream(node.id for node in project.nodes), Meter()
+    stream = VoteStream(node.id for node in project.nodes)
+    meter = Meter()
     try:
         for line in engine.logs(project, project.vote_loggers, follow=False, since=time.time() - past):
             stream.read(line.line, time.monotonic())
             meter.take(stream.take())
         meter.take(stream.close())
-    except VotesyncError:  # what the nodes say does not depend on logs that cannot be read
+    except VotesyncError:  # the nodes' status is still useful without logs
         meter = Meter()
     return board(project.name, nodes, meter, time.time(), why_quiet(engine, project))
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterControls:
-    """The cluster as `top` sees it. Every action does what the verb of that name does, and may raise VotesyncError."""
+    """The cluster as `top` sees it. Every action does what the command of that name does, and may raise VotesyncError."""
 
     common: Common
     engine: Engine
@@ -61,34 +62,34 @@ class ClusterControls:
     interval: float
 
     def boards(self, is_over: Callable[[], bool]) -> Iterator[Board]:
-        """The status of the nodes at once, then everything every `interval` seconds."""
-        if sys.platform == "linux":  # where this applies to the calling thread only, and not to nodes that are started
+        """Yield a first snapshot with only the nodes' status, then a full one every `interval` seconds."""
+        if sys.platform == "linux":  # only there is priority per thread, so nodes started later do not inherit it
             platform.let_others_go_first(NICE)
         yield board(self.project.name, ask_nodes(self.engine, self.project, 2.0), Meter(), time.time())
-        yield from self.follow(Meter(SCROLLED), Sampler(above=40, shown=10), is_over)
+        yield from self.follow(Meter(SCROLLBACK_ROUNDS), Sampler(above=40, shown=10), is_over)
 
     def follow(self, meter: Meter, sampler: Sampler, is_over: Callable[[], bool] = lambda: False) -> Iterator[Board]:
-        """The cluster every `interval` seconds."""
-        engine, project, interval = self.engine, self.project, self.interval
+        """Yield a snapshot of the cluster every `interval` seconds."""
+        engine = self.engine
+        project = self.project
         stream = VoteStream(node.id for node in project.nodes)
-        logs = VoteLogFollower(
-            engine, project, sampler, max(time.time() - PAST, start_of_last_rounds(engine, project, BACKLOG))
-        )
+        since = max(time.time() - HISTORY_SECONDS, start_of_last_rounds(engine, project, HISTORY_ROUNDS))
+        logs = VoteLogFollower(engine, project, sampler, since)
         while not is_over():
-            began = time.monotonic()
-            while (left := began + interval - time.monotonic()) > 0 and not is_over():
-                for line in logs.lines(min(left, STEP)):
+            deadline = time.monotonic() + self.interval
+            while (left := deadline - time.monotonic()) > 0 and not is_over():
+                for line in logs.lines(min(left, POLL_SECONDS)):
                     stream.read(line, time.monotonic())
                 meter.take(stream.take(time.monotonic()), sampler.every)
                 sampler.look(time.monotonic())
-            nodes = ask_nodes(engine, project, max(2.0, interval))
-            quiet = "" if meter.recent(time.time()) else why_quiet(engine, project)
-            yield board(project.name, nodes, meter, time.time(), quiet)
+            nodes = ask_nodes(engine, project, max(2.0, self.interval))
+            idle_reason = "" if meter.recent(time.time()) else why_quiet(engine, project)
+            yield board(project.name, nodes, meter, time.time(), idle_reason)
 
-    def act(self, verb: str, nodes: Sequence[int]) -> Iterable[Result]:
-        """Run a verb on nodes. `cut` takes two nodes as the link between them, `partition` isolates the nodes."""
+    def act(self, command: str, nodes: Sequence[int]) -> Iterable[Result]:
+        """Run a command on nodes. `cut` cuts the link between two nodes; `partition` isolates the nodes."""
         words = [str(node) for node in nodes]
-        match verb:
+        match command:
             case "cut":
                 return [start_fault(self.common, ["cut", "<->".join(words)])]
             case "partition":
@@ -97,24 +98,28 @@ class ClusterControls:
                 return [heal_faults(self.common)]
             case "more":
                 return act_on(self.common, "start", ["clients"])
-        return act_on(self.common, verb, words)
+        return act_on(self.common, command, words)
 
     def explain(self, view: RoundView) -> Result:
-        """Like `votesync explain r7`."""
+        """Explain a round, like `votesync explain r7`."""
         case = Case.live(self.project, self.engine)
-        return explain_round(f"r{view.round}", view.round, case.index_votes(since=view.ts - MARGIN), case.lines())
+        return explain_round(f"r{view.round}", view.round, case.index_votes(since=view.ts - CONTEXT_SECONDS), case.lines())
 
     def timeline(self, first: RoundView) -> Timeline:
-        """Like `votesync timeline --rounds 7..`."""
+        """Draw the rounds from `first` on, like `votesync timeline --rounds 7..`."""
         case = Case.live(self.project, self.engine)
-        index = case.index_votes(since=first.ts - MARGIN)
+        index = case.index_votes(since=first.ts - CONTEXT_SECONDS)
         return draw_timeline(index.read_rounds(index.rounds), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:
-        """The last lines of a node's log, in words."""
-        reader, rows = LogReader(), []
+        """Return the last lines of a node's log, with events as sentences."""
+        reader = LogReader()
+        rows = []
         for line in self.engine.last_lines(self.project, self.project.find_node(str(node)).name, LOG_LINES):
             event = reader.read(line)
-            about = f"r{event.round}" if isinstance(event, AboutRound) else ""
-            rows.append((clock(event.ts), about, phrase(event)) if event else ("", "", line))
+            if event:
+                round_label = f"r{event.round}" if isinstance(event, AboutRound) else ""
+                rows.append((clock(event.ts), round_label, phrase(event)))
+            else:
+                rows.append(("", "", line))
         return Answer([Table(("", "", ""), tuple(rows))], ())
