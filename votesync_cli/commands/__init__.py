@@ -1,3 +1,3 @@
-"""One verb per file. It collects its inputs, calls the layers below, and returns a result; it prints only progress."""
+"""One command per file. Each collects its inputs, calls the layers below, and returns a result. It prints only progress."""
 
 from __future__ import annotations

@@ -27,9 +27,7 @@ from votesync_cli.result import Answer, File
 
 HostOption = Annotated[
     str | None,
-    typer.Option(
-        "--host", metavar="NAME", help="Name or address of this machine for others; default: its address in the network."
-    ),
+    typer.Option("--host", metavar="NAME", help="Name or address under which others reach this machine; default: detected."),
 ]
 HereOption = Annotated[
     bool, typer.Option("--here", help="For programs on this machine: also say where the shared file and the histories are.")
@@ -37,16 +35,16 @@ HereOption = Annotated[
 
 
 def access(common: Common, host: HostOption = None, here: HereOption = False) -> Answer:
-    """Print what a client on any machine needs: addresses, certificate and tokens. Whoever has it can write and read.
+    """Print what a client on any machine needs: addresses, certificate and tokens. Anyone who has it can write and read.
 
-    Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. To let
-    somebody only write, set its field "read_token" to null; to let them only read, its field "token".
+    Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. For
+    write-only access, set the field "read_token" to null. For read-only access, set "token" to null.
 
     Examples:
       votesync access > team.votesync
       votesync access --host lab.example.org > team.votesync
     """
-    with open_project(_meant(common) if here else common) as (engine, project):
+    with open_project(_infer_project(common) if here else common) as (engine, project):
         is_open = project.exposed is not None and engine.name not in choice.ON_LOOPBACK and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
@@ -66,19 +64,19 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
     if project.is_secured:
         from votesync_cli.project.authority import authority_of
 
-        keys = authority_of(project)
-        with using(keys.ca.parent):
-            facts["authority"] = keys.ca.read_text("ascii")
-            facts["token"] = keys.token.read_text("ascii").strip()
-            facts["read_token"] = keys.read_token.read_text("ascii").strip()
+        authority = authority_of(project)
+        with using(authority.ca.parent):
+            facts["authority"] = authority.ca.read_text("ascii")
+            facts["token"] = authority.token.read_text("ascii").strip()
+            facts["read_token"] = authority.read_token.read_text("ascii").strip()
         _guard_output()
     if here and engine.name not in choice.ELSEWHERE:
         facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY)}
     return Answer([File(json.dumps(facts, indent=2))], [facts])
 
 
-def _meant(common: Common) -> Common:
-    """A program cannot add `-p`: it means the only cluster that runs from its directory, whatever that is called."""
+def _infer_project(common: Common) -> Common:
+    """Select the only cluster that runs from this directory, whatever its name, since a program cannot pass `-p`."""
     project = read_project(common)
     is_named = common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or choice.noted_engine(project) is not None
     others = [] if is_named else choice.others(project)
@@ -86,8 +84,8 @@ def _meant(common: Common) -> Common:
 
 
 def _guard_output() -> None:
-    """Close the file that the shell has just made for this (`> team.votesync`) to other users: it gets the token."""
-    with contextlib.suppress(OSError, ValueError):  # it is no file
+    """If stdout is a new file (`> team.votesync`), make it private to the user, because it will contain the token."""
+    with contextlib.suppress(OSError, ValueError):  # stdout is not a file
         status = os.fstat(sys.stdout.fileno())
         if stat.S_ISREG(status.st_mode) and not status.st_size and platform.IS_POSIX:
             os.fchmod(sys.stdout.fileno(), 0o600)
@@ -96,26 +94,31 @@ def _guard_output() -> None:
 def client_addresses(
     project: ComposeProject, observed: Sequence[Observed], host: str | None, *, is_open: bool
 ) -> Iterator[tuple[str, str]]:
-    """Where clients find each node, by its id. A stopped container has no address, but will be published where it was."""
+    """Yield the id and client address of each node. A stopped container has none, so its published port is used."""
     services = {node.name: node for node in project.nodes}
-    for one in observed:
-        ports = services[one.service].ports if one.service in services else ()
-        usual = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
-        address = one.client_address or usual
-        if one.role != "node" or address is None:
+    for service in observed:
+        ports = services[service.service].ports if service.service in services else ()
+        published = next((f"127.0.0.1:{port.published}" for port in ports if port.published), None)
+        address = service.client_address or published
+        if service.role != "node" or address is None:
             continue
-        open_to = [port.host for port in ports if not port.is_local]
+        public_hosts = [port.host for port in ports if not port.is_local]
         name, _, port = address.rpartition(":")
-        if is_open and open_to and one.host is None:
-            name = host or (open_to[0] if open_to[0] not in {"", "0.0.0.0", "[::]"} else own_address())
-        yield str(one.id), f"{name}:{port}"
+        if is_open and public_hosts and service.host is None:
+            if host:
+                name = host
+            elif public_hosts[0] in {"", "0.0.0.0", "[::]"}:
+                name = own_address()
+            else:
+                name = public_hosts[0]
+        yield str(service.id), f"{name}:{port}"
 
 
 def own_address() -> str:
-    """The address of this machine in its network."""
+    """Return this machine's address in its network."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            probe.connect(("192.0.2.1", 9))  # sends nothing, but chooses the way out
+            probe.connect(("192.0.2.1", 9))  # sends nothing, but selects the outgoing interface
         except OSError:
             return "127.0.0.1"
         return str(probe.getsockname()[0])

@@ -29,7 +29,7 @@ HistoryOption = Annotated[
     bool, typer.Option("--history/--no-history", help="Keep a history, so that `votesync verify` can check the messages.")
 ]
 
-SLACK = 30.0  # seconds for the start and the end of the load
+TIMEOUT_MARGIN = 30.0  # seconds allowed for starting and ending the load
 
 
 def bench(
@@ -42,7 +42,7 @@ def bench(
 ) -> Answer:
     """Measure how many messages per second the running cluster acknowledges, and how fast.
 
-    The messages stay in output.txt, in sessions named bench-… The exit code is 1 if the fate of any is unknown.
+    The messages stay in output.txt, in sessions named bench-*. The exit code is 1 if the outcome of any is unknown.
 
     Examples:
       votesync bench --clients 10 --for 5s
@@ -52,15 +52,16 @@ def bench(
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):
             say(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
-        words = plan.words({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
-        with _watched(project, plan.seconds, common):
-            done = engine.run(project, nodes[0].name, words, b"", plan.seconds + SLACK)
-    report = report_of(done.code, done.stdout, done.stderr)
-    return bench_result(project.name, len(nodes), nodes[0].environment.get("WRITER", "turns"), report)
+        command = plan.words({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
+        with _show_live_table(project, plan.seconds, common):
+            result = engine.run(project, nodes[0].name, command, b"", plan.seconds + TIMEOUT_MARGIN)
+    report = report_of(result.code, result.stdout, result.stderr)
+    writer = nodes[0].environment.get("WRITER", "turns")
+    return bench_result(project.name, len(nodes), writer, report)
 
 
-def _watched(project: ComposeProject, seconds: float, common: Common) -> contextlib.AbstractContextManager[object]:
-    """On a terminal, show how fast the shared file grows while the block runs, if it is on this machine."""
+def _show_live_table(project: ComposeProject, seconds: float, common: Common) -> contextlib.AbstractContextManager[object]:
+    """Return a context that shows how fast the shared file grows, if it is on this machine and stderr is a terminal."""
     if common.json or not common.redraw or not sys.stderr.isatty() or is_elsewhere(common, project):
         return contextlib.nullcontext()
     from votesync_cli.views.bench import live_table

@@ -1,4 +1,4 @@
-"""`votesync chaos`: a cluster under load, faults drawn from a seed, then heal, drain, verify and a verdict."""
+"""`votesync chaos`: inject seeded random faults under load, heal them, wait for the cluster, and verify the file."""
 
 from __future__ import annotations
 
@@ -79,13 +79,16 @@ def chaos(
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
     """
-    fault_kinds = _kinds(kinds)
-    seed = secrets.randbelow(2**32) if seed is None else seed
+    fault_kinds = _parse_kinds(kinds)
+    if seed is None:
+        seed = secrets.randbelow(2**32)
     if dry_run:
-        count = nodes or (len(read_project(common).nodes) if compose_file(common).exists() else 5)
+        count = nodes or 5
+        if not nodes and compose_file(common).exists():
+            count = len(read_project(common).nodes)
         steps = draw(seed, for_, count, count, fault_kinds)
         return Answer((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule(steps)), list(map(asdict, steps)))
-    project = _started(common, nodes)
+    project = _ensure_cluster(common, nodes)
     if not takes_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
@@ -93,35 +96,38 @@ def chaos(
         )
     with open_engine(common, project) as engine:
         if project.links is not None:
-            fault_kinds = tuple(kind for kind in fault_kinds if kind not in INNER_KINDS)  # no access
+            # These faults are injected inside a node, which is impossible with custom nodes.
+            fault_kinds = tuple(kind for kind in fault_kinds if kind not in INNER_KINDS)
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
         steps = draw(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
-        if not any("role" in (node.status or {}) for node in ask_nodes(engine, project, ANSWER_WITHIN)):
+        statuses = ask_nodes(engine, project, ANSWER_WITHIN)
+        if not any("role" in (node.status or {}) for node in statuses):
             steps = without_roles(steps)
-        return _run(engine, project, steps, seed, for_, drain)
+        return _run_chaos(engine, project, steps, seed, for_, drain)
 
 
-def _kinds(text: str | None) -> tuple[str, ...]:
-    kinds = tuple(dict.fromkeys(part.strip() for part in text.split(","))) if text is not None else CHAOS_KINDS
+def _parse_kinds(text: str | None) -> tuple[str, ...]:
+    if text is None:
+        return CHAOS_KINDS
+    kinds = tuple(dict.fromkeys(part.strip() for part in text.split(",")))
     if not set(kinds) <= set(CHAOS_KINDS):
         raise UsageError(f"--kinds cannot be {text!r}.", f"It must be a list of {', '.join(CHAOS_KINDS)}.")
     return kinds
 
 
-def _started(common: Common, nodes: int | None) -> ComposeProject:
-    """The running project, which is started if necessary."""
+def _ensure_cluster(common: Common, nodes: int | None) -> ComposeProject:
+    """Return the running project, and start it first if necessary."""
     if compose_file(common).exists():
         with open_project(common) as (engine, project):
             services = engine.observe(project)
-            if any(one.role == "node" for one in services):
+            if any(service.role == "node" for service in services):
                 if nodes not in (None, len(project.nodes)):
                     raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
                 refuse_half(project, services)
                 return project
-    project = start_cluster(
-        common, ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True)
-    ).project
+    options = ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True)
+    project = start_cluster(common, options).project
     say(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project
 
@@ -131,76 +137,84 @@ def refuse_half(project: ComposeProject, services: Sequence[Observed]) -> None:
 
     Raises: CommandFailed.
     """
-    states = {one.service: one.state for one in services}
-    down = [f"{node.title} {state}" for node in project.nodes if (state := states.get(node.name, "missing")) != "running"]
+    states = {service.service: service.state for service in services}
+    down = []
+    for node in project.nodes:
+        state = states.get(node.name, "missing")
+        if state != "running":
+            down.append(f"{node.title} {state}")
     if down:
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", "Run `votesync up` to start them.")
 
 
-def _run(
-    engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], seed: int, seconds: float, patience: float
+def _run_chaos(
+    engine: Engine, project: ComposeProject, steps: Sequence[PlannedFault], seed: int, seconds: float, drain_timeout: float
 ) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
-    record = _record(project, steps, seed)
+    record = _create_record_dir(project, steps, seed)
     say(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
-    say(_text([schedule(steps)]).rstrip())
+    say(_render_text([schedule(steps)]).rstrip())
     engine.fetch(project)
-    load, since = judge.ClientTraffic.begin(project), time.time()
+    traffic = judge.ClientTraffic.begin(project)
+    since = time.time()
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
     run.carry_out()
     say("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = judge.drain(engine, project, load, patience)
+    undrained = judge.drain(engine, project, traffic, drain_timeout)
     say("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
     case = Case.live(project, engine, patience=ANSWER_WITHIN)
-    report = _verified(case)
+    report = _verify(case)
     logs = judge.vote_events(case.logs.by_node(), since)
-    wrong = [*run.ended_alone.values(), *(() if run.not_started else undrained)]
-    wrong += [report.sentence] if report.exit_code == 1 else []
+    violations = list(run.ended_alone.values())
+    if not run.not_started:  # a cluster with nodes missing cannot be expected to drain
+        violations += undrained
+    if report.exit_code == 1:
+        violations.append(report.sentence)
     events = [event for event, _ in logs]
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
-    if wrong:
+    if violations:
         votes = judge.evidence_against(report)
-        around = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = time_line(list(judge.timeline_rows(outcomes, events, votes)), around)
+        vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
+        timeline = time_line(list(judge.timeline_rows(outcomes, events, votes)), vote_times)
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
-    counts = judge.count_activity(load, outcomes, events)
-    stuck = [f"{name} could not be restarted: {why}" for name, why in run.not_started.items()]
-    unchecked = judge.unchecked(report) if project.links is None else []  # such nodes need not tell of their votes
+    counts = judge.count_activity(traffic, outcomes, events)
+    stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.not_started.items()]
+    unchecked = judge.unchecked(report) if project.links is None else []  # custom nodes need not log their votes
     doubts = (*stuck, *doubts_of(outcomes, counts, len(project.clients), unchecked))
     result = ChaosResult(
-        seed, seconds, outcomes, counts, tuple(wrong), doubts, report.page, timeline, record, report.summary.text
+        seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text
     )
-    _keep(case, result)
+    _save_verdict(case, result)
     return result
 
 
-def _verified(case: Case) -> Report:
+def _verify(case: Case) -> Report:
     report = case.check(case.evidence(keep_logs=True))
     case.save_verdict("verify", report.to_json())
     return report
 
 
-def _record(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
+def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], seed: int) -> Path:
     """Create the directory for the schedule and the verdict."""
     record = project.state_dir / "chaos" / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
-    _write(record / "schedule.jsonl", list(map(asdict, steps)))
+    _write_json_lines(record / "schedule.jsonl", list(map(asdict, steps)))
     recorder.note_chaos(project, record)
     return record
 
 
-def _keep(case: Case, result: ChaosResult) -> None:
+def _save_verdict(case: Case, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
-    project_files.write_file(result.record / "verdict.txt", _text(result.page))
-    _write(result.record / "verdict.jsonl", list(result.to_json()))
+    project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
+    _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
     case.save_verdict("chaos", result.to_json())
 
 
-def _text(page: Sequence[Part]) -> str:
+def _render_text(page: Sequence[Part]) -> str:
     from votesync_cli.views.page import text  # rich would slow down `--help`
 
     return text(page)
 
 
-def _write(path: Path, rows: Sequence[dict[str, Any]]) -> None:
+def _write_json_lines(path: Path, rows: Sequence[dict[str, Any]]) -> None:
     project_files.write_file(path, "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows))

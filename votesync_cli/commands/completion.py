@@ -1,4 +1,4 @@
-"""`votesync completion SHELL`: the script that lets a shell complete verbs, options and values."""
+"""`votesync completion SHELL`: the script that lets a shell complete commands, options and values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from votesync_cli.result import Said
 Shell = Literal["bash", "zsh", "fish"]
 SHELLS = get_args(Shell)
 
-ShellArgument = Annotated[Shell | None, typer.Argument(metavar="[bash|zsh|fish]", help="Default: the one in $SHELL.")]
+ShellArgument = Annotated[
+    Shell | None, typer.Argument(metavar="[bash|zsh|fish]", help="The shell; default: the one in $SHELL.")
+]
 
 
 def completion(common: Common, shell: ShellArgument = None) -> Said:
@@ -25,7 +27,7 @@ def completion(common: Common, shell: ShellArgument = None) -> Said:
       source <(votesync completion bash)    in ~/.bashrc, or in ~/.zshrc with zsh
       votesync completion fish > ~/.config/fish/completions/votesync.fish
     """
-    from typer.completion import get_completion_script  # type: ignore[attr-defined]  # imported there, and there alone
+    from typer.completion import get_completion_script  # type: ignore[attr-defined]  # not exported by Typer
 
     name = shell or PurePath(os.environ.get("SHELL", "")).name
     if name not in SHELLS:

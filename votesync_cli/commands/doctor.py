@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
@@ -20,57 +20,73 @@ from votesync_cli.project import project_files
 from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.result import Answer, Table, plural
 
-LEAST_FREE = 512 * 1024 * 1024  # bytes: an image, five journals and some reserve
-PORTS = 5
+MIN_FREE_BYTES = 512 * 1024 * 1024  # enough for an image, five journals and some reserve
+PORTS_TO_CHECK = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The result of one check; `mend` is the solution. Only a check that is `needed` makes `doctor` fail."""
+    """The result of one check; `fix` says what to do if it failed. Only a check that is `needed` makes `doctor` fail."""
 
     name: str
     ok: bool
-    found: str  # a field of --json
-    mend: str = ""
+    found: str
+    fix: str = ""
     needed: bool = True
 
     def cells(self) -> tuple[str, ...]:
-        """Its row."""
-        state = "ok" if self.ok else "MISSING" if self.needed else "absent"
-        return self.name, state, self.found, "" if self.ok else self.mend
+        """Return its row of the table."""
+        if self.ok:
+            return self.name, "ok", self.found, ""
+        return self.name, "MISSING" if self.needed else "absent", self.found, self.fix
+
+    def to_json(self) -> dict[str, object]:
+        """Return its row of `--json`. The key `mend` is part of the released format."""
+        return {"name": self.name, "ok": self.ok, "found": self.found, "mend": self.fix, "needed": self.needed}
 
 
 def doctor(common: Common) -> Answer:
     """Check Python, Docker, the directory, the disk and the ports. The exit code is 4 if a requirement is missing.
 
     Examples:
-      votesync doctor --engine swarm    also its hosts and their ports
+      votesync doctor --engine swarm    also check the hosts and their ports
     """
     directory = compose_file(common).parent
-    machine = [_python(), _platform(), _venv(), _docker(common), _compose()]
-    project = [_directory(directory), _disk(directory), _ports(), _file(common)]
-    return checklist([*machine, *project, *(_hosts() if common.engine == "swarm" else ())])
+    checks = [
+        _check_python(),
+        _check_platform(),
+        _check_venv(),
+        _check_docker(common),
+        _check_compose(),
+        _check_directory(directory),
+        _check_disk(directory),
+        _check_ports(),
+        _check_compose_file(common),
+    ]
+    if common.engine == "swarm":
+        checks += _check_hosts()
+    return checklist(checks)
 
 
 def checklist(checks: Sequence[Check]) -> Answer:
-    """A row for each check."""
+    """Return a table with a row for each check, and exit code 4 if a requirement is missing."""
     table = Table(("check", "state", "found", "fix"), tuple(check.cells() for check in checks))
-    lacking = any(check.needed and not check.ok for check in checks)
-    return Answer((table,), [asdict(check) for check in checks], 4 if lacking else 0)
+    is_missing = any(check.needed and not check.ok for check in checks)
+    return Answer((table,), [check.to_json() for check in checks], 4 if is_missing else 0)
 
 
-def _python() -> Check:
+def _check_python() -> Check:
     version = ".".join(str(part) for part in sys.version_info[:3])
     return Check("python", sys.version_info >= (3, 11), f"{version} at {sys.executable}", "Install Python 3.11 or newer.")
 
 
-def _platform() -> Check:
-    """Which engines can run here; docs/PLATFORMS.md says how each was tried."""
+def _check_platform() -> Check:
+    """Report which engines can run here. docs/PLATFORMS.md says how each was tested."""
     engines = "containers and local processes" if platform.IS_POSIX else "containers; local processes need WSL"
     return Check("platform", True, f"{platform.name()}: {engines}", needed=False)
 
 
-def _venv() -> Check:
+def _check_venv() -> Check:
     from importlib.util import find_spec
 
     ok = find_spec("venv") is not None and find_spec("ensurepip") is not None
@@ -79,65 +95,72 @@ def _venv() -> Check:
     return Check("venv", ok, detail, f"sudo apt install {package}", needed=False)
 
 
-def _docker(common: Common) -> Check:
-    needed = common.engine == "docker" or not platform.IS_POSIX  # where there is no other engine
+def _check_docker(common: Common) -> Check:
+    needed = common.engine == "docker" or not platform.IS_POSIX  # Windows has no local engine
     try:
         choice.connect_engine("docker").close()
     except VotesyncError as error:
-        mend = error.hint if needed else f"{error.hint} The local engine works without it."
-        return Check("docker", False, error.message, mend, needed)
+        fix = error.hint if needed else f"{error.hint} The local engine works without it."
+        return Check("docker", False, error.message, fix, needed)
     return Check("docker", True, "the daemon is running", needed=needed)
 
 
-def _compose() -> Check:
+def _check_compose() -> Check:
     for command in ("docker compose", "docker-compose"):
         if version := output_of([*command.split(), "version", "--short"], 10):
             return Check("compose", True, f"{command} {version}", needed=False)
-    install = "sudo apt install docker-compose-plugin (or docker-compose)"
-    mend = f"{install if platform.name() in {'Linux', 'WSL'} else 'Docker Desktop has it'}. votesync works without it."
-    return Check("compose", False, "neither docker compose nor docker-compose is installed", mend, needed=False)
+    if platform.name() in {"Linux", "WSL"}:
+        install = "sudo apt install docker-compose-plugin (or docker-compose)"
+    else:
+        install = "Docker Desktop has it"
+    fix = f"{install}. votesync works without it."
+    return Check("compose", False, "neither docker compose nor docker-compose is installed", fix, needed=False)
 
 
-def _directory(directory: Path) -> Check:
+def _check_directory(directory: Path) -> Check:
     uid, gid = project_files.person()
     for path in (directory, directory / "shared_data", directory / ".votesync"):
-        mend = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory below your own."
+        fix = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory in your home folder."
         if path.exists() and not os.access(path, os.W_OK | os.X_OK):
-            return Check("directory", False, f"{path} is not writable", mend)
+            return Check("directory", False, f"{path} is not writable", fix)
         if path.exists() and path.stat().st_uid != uid and not platform.is_root():
-            return Check("directory", False, f"{path} belongs to user {path.stat().st_uid}", mend)
+            return Check("directory", False, f"{path} belongs to user {path.stat().st_uid}", fix)
     return Check("directory", True, f"{directory} is writable")
 
 
-def _disk(directory: Path) -> Check:
+def _check_disk(directory: Path) -> Check:
     free = shutil.disk_usage(directory).free
-    return Check("disk", free >= LEAST_FREE, f"{free / 1024**3:.1f} GiB free", "Free some space, or use another disk.")
+    return Check("disk", free >= MIN_FREE_BYTES, f"{free / 1024**3:.1f} GiB free", "Free some space, or use another disk.")
 
 
-def _ports() -> Check:
-    ports = [*range(CLIENT_PORT, CLIENT_PORT + PORTS), *range(PEER_PORT, PEER_PORT + PORTS)]
+def _check_ports() -> Check:
+    ports = [*range(CLIENT_PORT, CLIENT_PORT + PORTS_TO_CHECK), *range(PEER_PORT, PEER_PORT + PORTS_TO_CHECK)]
     taken = [str(port) for port in ports if not is_free(port)]
-    free = f"{CLIENT_PORT} to {CLIENT_PORT + PORTS - 1} and {PEER_PORT} to {PEER_PORT + PORTS - 1} are free on 127.0.0.1"
-    detail = f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others" if taken else free
+    if taken:
+        detail = f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others"
+    else:
+        client_ports = f"{CLIENT_PORT} to {CLIENT_PORT + PORTS_TO_CHECK - 1}"
+        peer_ports = f"{PEER_PORT} to {PEER_PORT + PORTS_TO_CHECK - 1}"
+        detail = f"{client_ports} and {peer_ports} are free on 127.0.0.1"
     return Check("ports", True, detail, needed=False)
 
 
-def _hosts() -> list[Check]:
-    """Each host of the swarm, and what the others and this machine cannot reach there."""
+def _check_hosts() -> list[Check]:
+    """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
         from votesync_cli.engines.swarm.examine import examine
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
-    mend = "Open the port in the firewalls between these hosts: docs/HOSTS.md lists all that are needed."
+    fix = "Open the port in the firewalls between these hosts: docs/HOSTS.md lists all that are needed."
     try:
         hosts = examine(image)
     except VotesyncError as error:
         return [Check("swarm", False, error.message, error.hint)]
-    good = "reached by this machine and by all hosts"
-    return [Check(f"host {name}", not problems, "; ".join(problems) or good, mend) for name, problems in hosts.items()]
+    reachable = "reached by this machine and by all hosts"
+    return [Check(f"host {name}", not problems, "; ".join(problems) or reachable, fix) for name, problems in hosts.items()]
 
 
-def _file(common: Common) -> Check:
+def _check_compose_file(common: Common) -> Check:
     path = compose_file(common)
     if not path.exists():
         return Check("compose file", True, f"no {path.name} yet; `votesync up` writes one", needed=False)

@@ -27,18 +27,20 @@ def down(
       votesync down -v    also remove the journals
     """
     project = read_or_bare(common)
-    held = choice.alone(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
-    with held, open_engine(common, project) as engine:
+    lock = choice.alone(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
+    with lock, open_engine(common, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
     removed = result.services
     run = result.run
     if volumes:
         journals.forget_members(project)
         journals.forget_marks(project)
-    text = f"{project.name}: removed {plural(len(removed), 'service')}." if removed else f"{project.name}: nothing to remove."
+    outcome = f"removed {plural(len(removed), 'service')}" if removed else "nothing to remove"
+    text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
-        text += " The journals are gone, so start again with `votesync up --fresh`." if volumes else ""
+        if volumes:
+            text += " The journals are gone, so start again with `votesync up --fresh`."
     if run is not None:
         text += f"\nThe run was recorded: votesync runs show {run.name}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}

@@ -44,7 +44,7 @@ KindsArgument = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class How:
+class FaultOptions:
     """The duration of a fault (None: until it is healed), and the seed of its random choices."""
 
     seconds: Annotated[
@@ -56,63 +56,63 @@ class How:
 
 
 @fault.verb()
-def partition(common: Common, groups: GroupsArgument, how: How) -> FaultDone:
+def partition(common: Common, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
 
     Examples:
       votesync fault partition 0,1/2,3,4 --for 10s
       votesync fault partition leader
     """
-    return start_fault(common, ["partition", *groups], how.seconds, how.seed)
+    return start_fault(common, ["partition", *groups], options.seconds, options.seed)
 
 
 @fault.verb()
-def cut(common: Common, link: LinkArgument, how: How) -> FaultDone:
+def cut(common: Common, link: LinkArgument, options: FaultOptions) -> FaultDone:
     """Drop everything that is sent over a link.
 
     Examples:
       votesync fault cut 1:3
       votesync fault cut leader --for 5s
     """
-    return start_fault(common, ["cut", link], how.seconds, how.seed)
+    return start_fault(common, ["cut", link], options.seconds, options.seed)
 
 
 @fault.verb()
-def delay(common: Common, link: DelayArgument, how: How) -> FaultDone:
+def delay(common: Common, link: DelayArgument, options: FaultOptions) -> FaultDone:
     """Delay everything that is sent over a link.
 
     Examples:
       votesync fault delay leader 80ms
       votesync fault delay 1:3 80ms±20ms
     """
-    return start_fault(common, ["delay", *link], how.seconds, how.seed)
+    return start_fault(common, ["delay", *link], options.seconds, options.seed)
 
 
 @fault.verb()
-def rate(common: Common, link: RateArgument, how: How) -> FaultDone:
-    """Limit how much a link carries per second. What exceeds it has to wait.
+def rate(common: Common, link: RateArgument, options: FaultOptions) -> FaultDone:
+    """Limit how much a link carries per second. The excess is queued.
 
     Examples:
       votesync fault rate 2 5Mbit
       votesync fault rate 1:3 200kbit --for 30s
     """
-    return start_fault(common, ["rate", *link], how.seconds, how.seed)
+    return start_fault(common, ["rate", *link], options.seconds, options.seed)
 
 
-def _add_chance(kind: str, effect: str) -> None:
-    """Add a verb for a fault that affects a share of the messages."""
+def _add_random_fault(kind: str, effect: str) -> None:
+    """Add a subcommand for a fault that affects a share of the messages."""
 
-    def inject_chance(common: Common, how: How, link: ShareArgument = None) -> FaultDone:
-        return start_fault(common, [kind, *(link or ())], how.seconds, how.seed)
+    def inject_random_fault(common: Common, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
+        return start_fault(common, [kind, *(link or ())], options.seconds, options.seed)
 
     help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
-    inject_chance.__doc__ = help_
-    fault.verb(kind)(inject_chance)
+    inject_random_fault.__doc__ = help_
+    fault.verb(kind)(inject_random_fault)
 
 
-_add_chance("drop", "Drop")
-_add_chance("dup", "Duplicate")
-_add_chance("reorder", "Reorder")
+_add_random_fault("drop", "Drop")
+_add_random_fault("dup", "Duplicate")
+_add_random_fault("reorder", "Reorder")
 
 
 @fault.verb(context_settings={"ignore_unknown_options": True})  # -2s is an amount
@@ -120,7 +120,7 @@ def skew(
     common: Common,
     nodes: TargetsArgument,
     amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="Offset of the clocks, such as +2s or -300ms.")],
-    how: How,
+    options: FaultOptions,
 ) -> FaultDone:
     """Shift the clocks of nodes.
 
@@ -128,7 +128,7 @@ def skew(
       votesync fault skew 3 +2s
       votesync fault skew leader -300ms --for 1m
     """
-    return start_fault(common, ["skew", nodes, amount], how.seconds, how.seed)
+    return start_fault(common, ["skew", nodes, amount], options.seconds, options.seed)
 
 
 @fault.verb()
@@ -136,34 +136,34 @@ def fsync(
     common: Common,
     nodes: TargetsArgument,
     delay: Annotated[str, typer.Argument(metavar="DURATION", help="How much longer each fsync takes, up to 1s.")],
-    how: How,
+    options: FaultOptions,
 ) -> FaultDone:
-    """Slow down the disks of nodes' journals.
+    """Slow down fsync of the nodes' journals.
 
     Examples:
       votesync fault fsync leader 200ms
     """
-    return start_fault(common, ["fsync", nodes, delay], how.seconds, how.seed)
+    return start_fault(common, ["fsync", nodes, delay], options.seconds, options.seed)
 
 
 @fault.verb()
-def eio(common: Common, nodes: TargetsArgument, how: How) -> FaultDone:
-    """Let nodes fail to sync the shared file (EIO). They keep running, and write again what may be lost.
+def eio(common: Common, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+    """Make fsync of the shared file fail (EIO). The nodes keep running and rewrite what may be lost.
 
     Examples:
       votesync fault eio leader --for 1s
     """
-    return start_fault(common, ["eio", nodes], how.seconds, how.seed)
+    return start_fault(common, ["eio", nodes], options.seconds, options.seed)
 
 
 @fault.verb()
-def move(common: Common, nodes: TargetsArgument, how: How) -> FaultDone:
-    """Turn clients away, so that they go on at other nodes. They return when the fault ends.
+def move(common: Common, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+    """Disconnect clients, so that they move to other nodes. They return when the fault ends.
 
     Examples:
       votesync fault move 1 --for 5s
     """
-    return start_fault(common, ["move", nodes], how.seconds, how.seed)
+    return start_fault(common, ["move", nodes], options.seconds, options.seed)
 
 
 @fault.verb("list")

@@ -28,17 +28,17 @@ from votesync_cli.streams import stop_if_output_is_closed
 
 Chunks = Generator[bytes, None, None]
 
-FULL_PIECE = 1024 * 1024  # bytes; a host sends more than this at a time if it has them
+FULL_CHUNK = 1024 * 1024  # bytes; a host sends at least this much at a time unless its copy ends
 NETWORK_TIMEOUT_S = 30.0
 REPAIR_S = 5.0  # running nodes repair a file that was truncated within this time
-_START_OVER = "To read the log as it is now, run the command again without --after."
+_START_OVER_HINT = "To read the log as it is now, run the command again without --after."
 
 FollowOption = Annotated[bool, typer.Option("--follow", help="Wait for new messages.")]
-MessagesOption = Annotated[bool, typer.Option("--messages", help="Print the texts of the messages only, one a line.")]
+MessagesOption = Annotated[bool, typer.Option("--messages", help="Print only the text of each message, one per line.")]
 SessionOption = Annotated[str | None, typer.Option("--session", metavar="NAME", help="Only messages of this session.")]
 SinceOption = Annotated[
     str | None,
-    typer.Option("--since", metavar="TIME", help="Only messages sent since then: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
+    typer.Option("--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
 ]
 AfterOption = Annotated[
     int | None,
@@ -59,7 +59,7 @@ def file(
     after: AfterOption = None,
     access: AccessOption = None,
 ) -> int:
-    """Print the shared file. If each node has a copy of it, print the furthest one.
+    """Print the shared file. If each node has a copy of it, print the most complete one.
 
     Examples:
       votesync file | tail
@@ -86,13 +86,13 @@ def file(
                 for chunk in chunks:
                     sys.stdout.buffer.write(chunk)
     except LogReplaced as error:
-        raise CommandFailed(str(error), _START_OVER) from None
+        raise CommandFailed(str(error), _START_OVER_HINT) from None
     sys.stdout.flush()
     return 0
 
 
 def _flush_between(chunks: Chunks) -> Chunks:
-    """Pass chunks on, and flush what was printed of each. An empty one means that the log is quiet."""
+    """Yield chunks, and flush stdout after each. An empty chunk means that nothing new was written."""
     for chunk in chunks:
         if chunk:
             yield chunk
@@ -132,12 +132,12 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     except TimeoutError as error:
         hint = "Check on the cluster's machine that a majority runs: `votesync status`. If it is gone: `votesync recover`."
         raise TimedOut(str(error), hint) from None
-    except FileNotFoundError as error:  # a `ReadDenied` is one too
+    except FileNotFoundError as error:  # includes `ReadDenied`
         raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
 
 
 def _read_project_file(common: Common, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
-    """Yield the project's file. Another copy continues where one stops: each is a prefix of the furthest."""
+    """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     with contextlib.ExitStack() as stack:
         engine = None
         is_mirror = is_elsewhere(common, project)  # then the local file may lag behind
@@ -157,13 +157,13 @@ def _read_project_file(common: Common, project: ComposeProject, cursor: Cursor, 
             if cursor.is_within(end) or is_mirror:
                 complete_at = time.monotonic()
             elif time.monotonic() - complete_at > REPAIR_S:
-                raise _too_short(project)
+                raise _truncated_error(project)
             yield b""
             time.sleep(POLL)
     if not cursor.position and not project.output.exists():
         raise Inconclusive(f"There is no {project.output} yet.", "It appears with the first message: votesync send hello")
     if not cursor.is_within(end):
-        raise _too_short(project)
+        raise _truncated_error(project)
 
 
 def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bool) -> Generator[bytes, None, int]:
@@ -180,21 +180,22 @@ def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bo
 def _read_from_hosts(engine: Engine, project: ComposeProject, cursor: Cursor, wait: float) -> Chunks:
     """Yield what is new in the copies on other hosts.
 
-    A short piece is the end of one copy, and another copy may be further. After one for each node, this returns: a cluster
-    that is being written always has a little more.
+    A short chunk is the end of one copy, but another copy may be longer. This returns after one short chunk per
+    node, because a cluster that is being written always has a little more.
     """
     ends_left = len(project.nodes)
-    while ends_left and (piece := engine.news(project, cursor.position, wait)):
-        if len(piece) < FULL_PIECE:
+    while ends_left and (chunk := engine.news(project, cursor.position, wait)):
+        if len(chunk) < FULL_CHUNK:
             ends_left -= 1
-        if seen := cursor.position - cursor.start:
-            cursor.accept(cursor.start, engine.news(project, cursor.start, 0.0)[:seen])  # checks that it is the same log
-        yield cursor.accept(cursor.position, piece)
+        overlap = cursor.position - cursor.start
+        if overlap:  # read some known bytes again, to check that it is still the same log
+            cursor.accept(cursor.start, engine.news(project, cursor.start, 0.0)[:overlap])
+        yield cursor.accept(cursor.position, chunk)
 
 
-def _too_short(project: ComposeProject) -> CommandFailed:
+def _truncated_error(project: ComposeProject) -> CommandFailed:
     return CommandFailed(
         f"{project.output} ends before the position to read from: it was truncated, or the log was replaced (by a restored"
         " backup, `up --fresh` or `recover`).",
-        _START_OVER,
+        _START_OVER_HINT,
     )

@@ -17,7 +17,8 @@ def generate(common: Common, cluster: ClusterOptions, force: ForceOption = False
     """
     draft = drafted(common, cluster, force=force, anew=True)
     save_draft(draft)
-    path, count = draft.project.file, len(draft.project.nodes)
+    path = draft.project.file
+    count = len(draft.project.nodes)
     clients = plural(len(draft.project.clients), "client")
     text = f"{path.name} describes {plural(count, 'node')} and {clients}. Next: votesync up"
     return Said("generate", text, {"file": str(path), "nodes": count, "written": draft.write})

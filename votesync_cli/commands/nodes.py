@@ -26,7 +26,7 @@ def stop(common: Common, nodes: NodesArgument) -> Iterator[Said]:
 
     Examples:
       votesync stop 2
-      votesync stop clients    the load ends, the nodes run on
+      votesync stop clients    stop the load; the nodes keep running
     """
     return act_on(common, "stop", nodes)
 

@@ -7,11 +7,24 @@ from collections.abc import Sequence
 from votesync_cli.common import Common
 from votesync_cli.engines.base import ENDED, Observed
 from votesync_cli.engines.context import open_engine, read_or_bare
+from votesync_cli.jsonlines import pick
 from votesync_cli.result import Answer, Table
 
 _COLUMNS = ("service", "role", "id", "state", "health", "address")
-_FACTS = ("service", "role", "id", "state", "health", "exit_code", "client_address", "pid", "container", "host", "problem")
-_WHERE = {"docker": "container", "swarm": "host"}  # the last column; elsewhere the process
+_JSON_FIELDS = (
+    "service",
+    "role",
+    "id",
+    "state",
+    "health",
+    "exit_code",
+    "client_address",
+    "pid",
+    "container",
+    "host",
+    "problem",
+)
+_LAST_COLUMN = {"docker": "container", "swarm": "host"}  # by engine; otherwise it is the pid
 
 
 def ps(common: Common) -> Answer:
@@ -26,11 +39,14 @@ def ps(common: Common) -> Answer:
 
 
 def service_table(project: str, engine: str, observed: Sequence[Observed]) -> Answer:
-    """A row for each service, nodes first."""
+    """Return a table with a row for each service, nodes first."""
     services = sorted(observed, key=lambda service: (service.role != "node", service.id))
-    table = Table((*_COLUMNS, _WHERE.get(engine, "pid")), tuple(map(_cells, services)), frozenset({"id"}))
-    rows = [{"project": project, "engine": engine, **{name: getattr(one, name) for name in _FACTS}} for one in services]
-    return Answer((table if rows else f"Project {project} has no services on the {engine} engine.",), rows)
+    columns = (*_COLUMNS, _LAST_COLUMN.get(engine, "pid"))
+    table = Table(columns, tuple(map(_cells, services)), right=frozenset({"id"}))
+    rows = [{"project": project, "engine": engine, **pick(service, *_JSON_FIELDS)} for service in services]
+    if not rows:
+        return Answer((f"Project {project} has no services on the {engine} engine.",), rows)
+    return Answer((table,), rows)
 
 
 def _cells(service: Observed) -> tuple[str, ...]:

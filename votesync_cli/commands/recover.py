@@ -1,4 +1,4 @@
-"""`votesync recover`: continue the file with a new cluster after a majority of the nodes is gone for good."""
+"""`votesync recover`: continue the file with a new cluster after a majority of the nodes is permanently lost."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster;
 
 
 def recover(common: Common, yes: YesOption = False) -> Answer:
-    """Continue the file with a new cluster when a majority of the nodes is gone for good.
+    """Continue the file with a new cluster when a majority of the nodes is permanently lost.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
     nodes, which `votesync up` starts. No journal or file is deleted. See docs/RECOVERY.md.
@@ -62,12 +62,12 @@ def _preview(project: ComposeProject, survey: Survey) -> Answer:
     with reading_survivors(project):
         salvage.run(survey.furthest, survey.configs[project.nodes[0].id].policy)
         lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY, salvage.log.sessions.last).values())
-    ending = (
+    advice = (
         "Nothing was changed. If the other nodes can come back, wait for them: then nothing is lost."
         f" Otherwise run `votesync recover --yes{flags_of(project)}`."
     )
-    page: tuple[Part, ...] = (_table(survey), *_findings(survey, salvage, lost_acks), ending)
-    return Answer(page, [_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
+    page: tuple[Part, ...] = (_survivor_table(survey), *_describe_losses(survey, salvage, lost_acks), advice)
+    return Answer(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
 
 
 def _recover(common: Common, engine: Engine, project: ComposeProject) -> Answer:
@@ -78,8 +78,12 @@ def _recover(common: Common, engine: Engine, project: ComposeProject) -> Answer:
     say(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
     plan, salvage = prepare(engine, project, survey)
     project = install(common, engine, project, plan)
-    page: tuple[Part, ...] = (_table(survey), *_findings(survey, salvage, plan.lost_acks), _outcome(project, plan))
-    return Answer(page, [_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
+    page: tuple[Part, ...] = (
+        _survivor_table(survey),
+        *_describe_losses(survey, salvage, plan.lost_acks),
+        _describe_outcome(project, plan),
+    )
+    return Answer(page, [_survey_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
 
 
 def _resume(common: Common, project: ComposeProject, plan: Plan, *, yes: bool) -> Answer:
@@ -88,10 +92,10 @@ def _resume(common: Common, project: ComposeProject, plan: Plan, *, yes: bool) -
     say("Finishing the recovery that was interrupted")
     with open_engine(common, project) as engine:
         project = install(common, engine, project, plan)
-    return Answer((_outcome(project, plan),), [_plan_facts(project, plan)])
+    return Answer((_describe_outcome(project, plan),), [_plan_facts(project, plan)])
 
 
-def _table(survey: Survey) -> Table:
+def _survivor_table(survey: Survey) -> Table:
     rows = []
     for survivor in survey.survivors:
         position = ("-", "-", "-")
@@ -110,10 +114,10 @@ def _condition(survey: Survey, survivor: Survivor) -> str:
     return survivor.problem or "not a voting member"
 
 
-def _findings(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
+def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
-    yield f"{len(survey.quorum.able)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is no majority."
+    yield f"{len(survey.quorum.able)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is not a majority."
     source = "the file alone" if survey.furthest is None else f"the journal of node {survey.furthest.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
     if salvage.from_file and survey.furthest is not None:
@@ -121,7 +125,7 @@ def _findings(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]
     if salvage.undecided:
         yield f"That includes {plural(salvage.undecided, 'message')} that the lost nodes may or may not have decided."
     if salvage.overruled:
-        yield f"Left out: {plural(salvage.overruled, 'message')} in whose place the lost nodes decided others."
+        yield f"Left out: {plural(salvage.overruled, 'message')} that the lost nodes replaced with others."
     for file in survey.files:
         if file.size > size:
             yield f"Left out: the last {plural(file.size - size, 'byte')} of {from_here(Path(file.path))}, which do not fit."
@@ -132,7 +136,7 @@ def _findings(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]
     yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
 
 
-def _outcome(project: ComposeProject, plan: Plan) -> str:
+def _describe_outcome(project: ComposeProject, plan: Plan) -> str:
     lines = [
         f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
         f" The old journals are in {from_here(old_dir(project, plan))}.",
@@ -142,7 +146,7 @@ def _outcome(project: ComposeProject, plan: Plan) -> str:
     return "\n".join(filter(None, lines))
 
 
-def _facts(project: ComposeProject, survey: Survey, salvage: Salvage, lost_acks: int) -> dict[str, Any]:
+def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, lost_acks: int) -> dict[str, Any]:
     return {
         "verb": "recover",
         "project": project.name,

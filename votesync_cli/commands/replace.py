@@ -1,4 +1,4 @@
-"""`votesync replace`: a new node takes the place of one whose journal is lost."""
+"""`votesync replace`: replace a node whose journal is lost with a new one."""
 
 from __future__ import annotations
 
@@ -37,12 +37,14 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
             raise UsageError(f"{service.title} has no journal to replace.", "Name a node, by its id: `votesync replace 2`.")
 
         check_replacement(engine, project, service.id, min(timeout, SETTLE_SECONDS))
-        there = next((current for current in engine.observe(project) if current.service == service.name), None)
-        if there is not None and there.host:
-            say(f"Replacing {service.name}, which is on {there.host}{f': {there.problem}' if there.problem else ''}")
+        observed = next((current for current in engine.observe(project) if current.service == service.name), None)
+        if observed is not None and observed.host:
+            problem = f": {observed.problem}" if observed.problem else ""
+            say(f"Replacing {service.name}, which is on {observed.host}{problem}")
 
-        def renew(left: int) -> None:
-            if left != service.id:
+        def recreate_node(removed_id: int) -> None:
+            """Recreate the service with an empty journal, once the cluster has removed it from the members."""
+            if removed_id != service.id:
                 return
             exists = any(current.service == service.name for current in engine.observe(project))
             if exists:
@@ -51,7 +53,7 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
                 say(line)
             if exists:
                 engine.remove(project, service.name)
-            journals.retire(project, service.name, left)
+            journals.retire(project, service.name, removed_id)
             for mount in service.volumes:
                 project_files.make_directory(mount.source, project_files.user_of(service))
             say(f"Creating {service.name}")
@@ -60,5 +62,5 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
         with choice.alone(project):
             begun = recorder.begin(engine, project, [Operation("recreate", service.name, "node")], anew=False)
             with recorder.open_after(engine, project, {}, begun):
-                converge(engine, project, time.monotonic() + timeout, renew, lost=[service.id])
+                converge(engine, project, time.monotonic() + timeout, recreate_node, lost=[service.id])
     return Said("replace", f"Replaced {service.title}.", {"project": project.name, "service": service.name, "id": service.id})

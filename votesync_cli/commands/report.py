@@ -59,9 +59,11 @@ def report(
         model = report_on(case)
     if html is None and markdown is None and not common.json:
         is_archive = run is not None and run.is_file()
-        html = (Path() if case.directory is None or is_archive else case.directory) / store.REPORT
+        directory = Path() if case.directory is None or is_archive else case.directory
+        html = directory / store.REPORT
     if html is not None:
-        template, style = (template_file(name).read_text(encoding="utf-8") for name in ("report.html.j2", "report.css"))
+        template = template_file("report.html.j2").read_text(encoding="utf-8")
+        style = template_file("report.css").read_text(encoding="utf-8")
         save_page(html, [report_html(model, template, style, report_plots(model))])
     if markdown is not None:
         save_page(markdown, [report_markdown(model)])
@@ -80,24 +82,26 @@ def report_on(case: Case) -> RunReport:
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             "Start a cluster with `votesync up`, or name a recorded run with --run.",
         )
-    people = clients(histories, recording.base) if histories else None
-    order = OrderReader(histories, people.sends if people else {})
-    file = project_files.from_here(case.file)  # readers of the report have other directories
+    client_stats = clients(histories, recording.base) if histories else None
+    order = OrderReader(histories, client_stats.sends if client_stats else {})
+    file = project_files.from_here(case.file)  # a relative path, since the report is read on other machines
     verdict = None
     with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
         verdict = replace(case, file=file).check(evidence, observers=[order.feed])
     del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
-    violations = locate_violations(scan.spells, scan.rounds_by_offset, verdict.to_json() if verdict else (), case.lines())
-    material = Material(index, scan, case.deeds(), people, verdict, violations, order.result() if case.size else None)
-    return build_report(case.title, material, tuple(_notes(case, recording, people)))
+    verdict_rows = verdict.to_json() if verdict else ()
+    violations = locate_violations(scan.spells, scan.rounds_by_offset, verdict_rows, case.lines())
+    fairness = order.result() if case.size else None
+    material = Material(index, scan, case.deeds(), client_stats, verdict, violations, fairness)
+    return build_report(case.title, material, tuple(_report_notes(case, recording, client_stats)))
 
 
-def _notes(case: Case, recording: Recording, people: Clients | None) -> Iterator[str]:
+def _report_notes(case: Case, recording: Recording, client_stats: Clients | None) -> Iterator[str]:
     if names := " and ".join(run.name for run in case.earlier):
         yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."
     if case.directory is not None:
         yield from case.notes
     yield from recording.clock_notes
-    if people is not None and people.by_wall:
-        yield f"{people.by_wall:,} messages are placed by wall-clock time, since their client ran on another machine."
+    if client_stats is not None and client_stats.by_wall:
+        yield f"{client_stats.by_wall:,} messages are placed by wall-clock time, since their client ran on another machine."

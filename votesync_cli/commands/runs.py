@@ -46,11 +46,11 @@ RunArgument = Annotated[
 @runs.verb("list")
 def list_runs(common: Common) -> Answer:
     """List the recorded runs."""
-    place = runs_in(compose_sources(common))
-    newest = store.latest(place)
-    if notice := size_notice(place):
+    runs_dir = runs_in(compose_sources(common))
+    newest = store.latest(runs_dir)
+    if notice := size_notice(runs_dir):
         say(f"note: {notice}")
-    return run_listing(str(place), [Listed.of(run, newest) for run in store.all_runs(place)])
+    return run_listing(str(runs_dir), [Listed.of(run, newest) for run in store.all_runs(runs_dir)])
 
 
 @runs.verb()
@@ -61,17 +61,20 @@ def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
       votesync runs show
       votesync runs show 2026-01-31
     """
-    place = runs_in(compose_sources(common))
-    record = _named_run(place, run)
+    runs_dir = runs_in(compose_sources(common))
+    record = _find_run(runs_dir, run)
     sizes = {name: record.lengths.get(name, status.st_size) for name, status in store.files_of(record.path)}
     files = tuple((name, size) for name, size in sizes.items() if not name.startswith("."))
     settings = store.read_json(record.path / store.SETTINGS)
-    if isinstance(cluster := settings.get("cluster"), dict) and cluster:
+    cluster = settings.get("cluster")
+    if isinstance(cluster, dict) and cluster:
         cluster.setdefault("rate", WATCHED)  # compose files leave out the default rate
-    listed = Listed.of(record, store.latest(place) if record.path.parent == place else None)
-    spoken = run if Path(run).exists() or (listed.latest and run == store.LATEST) else record.name
-    deeds = tuple(json_objects(lines_of(*files_in(record.path / store.DEEDS))))
-    return details(listed, settings, store.verdict_of(record.path), deeds, files, spoken)
+    listed = Listed.of(record, store.latest(runs_dir) if record.path.parent == runs_dir else None)
+    # How the suggested commands name this run: as the user did, unless that was only a prefix of its name.
+    is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
+    run_argument = run if is_exact else record.name
+    actions = tuple(json_objects(lines_of(*files_in(record.path / store.DEEDS))))
+    return details(listed, settings, store.verdict_of(record.path), actions, files, run_argument)
 
 
 @runs.verb()
@@ -95,7 +98,7 @@ def keep(
             ) from error
     size = store.disk_size(run.path)
     text = f"Recorded run {run.name} ({size_text(size)}). It is still in progress."
-    text += "".join(f"\nNot recorded: {what}." for what in run.missing)
+    text += "".join(f"\nNot recorded: {item}." for item in run.missing)
     return Said("runs", text, {"run": run.name, "bytes": size, "missing": list(run.missing), "path": str(run.path)})
 
 
@@ -114,19 +117,25 @@ def pack(
     """
     from votesync_cli.runs.pack import archive_name, pack_run
 
-    place = runs_in(compose_sources(common))
-    record = _named_run(place, run)
-    if record.state == "open" and record.path.parent == place:
+    runs_dir = runs_in(compose_sources(common))
+    record = _find_run(runs_dir, run)
+    if record.state == "open" and record.path.parent == runs_dir:
         say(f"Run {record.name} is in progress. Recording its current state.")
         with store.or_note("packing what was recorded earlier"):
             keep(common)
         record = store.read_run(record.path) or record
-    done = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
-    for name in done.left_out:
+    archive = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
+    for name in archive.left_out:
         say(f"note: {name} was skipped: its name is not valid on every system.")
-    text = f"Wrote {done.path}: {done.files} files, {done.size:,} bytes, sha256 {done.sha256}."
-    facts = {"run": record.name, "file": str(done.path), "files": done.files, "bytes": done.size, "sha256": done.sha256}
-    return Said("runs", text, facts | {"left_out": list(done.left_out)})
+    text = f"Wrote {archive.path}: {archive.files} files, {archive.size:,} bytes, sha256 {archive.sha256}."
+    facts = {
+        "run": record.name,
+        "file": str(archive.path),
+        "files": archive.files,
+        "bytes": archive.size,
+        "sha256": archive.sha256,
+    }
+    return Said("runs", text, facts | {"left_out": list(archive.left_out)})
 
 
 @runs.verb()
@@ -146,23 +155,23 @@ def prune(
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = age_of(older_than) if older_than is not None else None
-    place = runs_in(compose_sources(common))
-    total = len(store.all_runs(place))
-    candidates = choose(place, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
+    runs_dir = runs_in(compose_sources(common))
+    total = len(store.all_runs(runs_dir))
+    candidates = choose(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
-        remove_runs(candidates, place)
+        remove_runs(candidates, runs_dir)
     return pruned(candidates, total, done=yes)
 
 
-def _named_run(place: Path, word: str) -> store.Run:
-    """The run that a name, a directory or an archive refers to.
+def _find_run(runs_dir: Path, name: str) -> store.Run:
+    """Return the run that a name, a directory or an archive refers to.
 
     Raises: UsageError, EnvironmentFault.
     """
-    directory = as_directory(Path(word))
+    directory = as_directory(Path(name))
     if directory is None:
-        return store.find_run(word, place)
+        return store.find_run(name, runs_dir)
     run = store.read_run(directory.resolve())
     if run is None:
-        raise UsageError(f"{word} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
+        raise UsageError(f"{name} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
     return run

@@ -29,11 +29,11 @@ from votesync_cli.result import Answer, plural
 LinesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[LINE]...", help="Lines to append; omit them or use - to read standard input.")
 ]
-ThroughOption = Annotated[
+NodeOption = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="Node to send through; default: the first.", autocompletion=completions.nodes),
 ]
-ContinueOption = Annotated[
+SessionOption = Annotated[
     str | None, typer.Option("--session", metavar="NAME", help="Session to continue; default: a new one.")
 ]
 NumberOption = Annotated[
@@ -63,8 +63,8 @@ FailoverOption = Annotated[bool, typer.Option("--failover/--no-failover", help="
 def send(
     common: Common,
     lines: LinesArgument = None,
-    node: ThroughOption = None,
-    session: ContinueOption = None,
+    node: NodeOption = None,
+    session: SessionOption = None,
     number: NumberOption = None,
     time: TimeOption = None,
     failover: FailoverOption = True,
@@ -76,11 +76,11 @@ def send(
 
     Examples:
       votesync send "a line" "another"
-      votesync send "- milk" "- eggs"       dashes are text, too
+      votesync send "- milk" "- eggs"       lines may start with a dash
       votesync send --node 2 < notes.txt    a file, through node 2
       votesync send                         lines as you type them
       votesync send --encoding cp1252 < old.csv    a file from Windows
-      votesync send --session job --number 7 --time 0 done    written once
+      votesync send --session job --number 7 --time 0 done    safe to repeat
       votesync send --access team.votesync "from any machine"
     """
     if session is not None and not is_session(session):
@@ -91,29 +91,33 @@ def send(
         if access is not None:
             route = over_the_network(access, node, failover=failover)
         else:
-            route = next_to_nodes(*stack.enter_context(open_project(common)), node, failover=failover)
+            engine, project = stack.enter_context(open_project(common))
+            route = next_to_nodes(engine, project, node, failover=failover)
         yield from send_batches(route, given_lines(lines, encoding), session, number, time, timeout)
 
 
 def send_batches(
     route: Route, batches: Iterable[bytes], session: str | None, number: int | None, time: int | None, timeout: float
 ) -> Iterator[Answer]:
-    """Send one batch after the other in the same session, and answer each at once."""
-    name, first, before = session or f"{TYPED}{secrets.token_hex(6)}", number if session else 1, 0
+    """Send the batches one after the other in the same session, and yield each batch's result at once."""
+    session_name = session or f"{TYPED}{secrets.token_hex(6)}"
+    first_seq = number if session else 1
+    lines_before = 0
     for data in batches:
-        replies = route(LineBatch(data, name, first, time_ns() // 1000 if time is None else time, timeout))
+        timestamp = time_ns() // 1000 if time is None else time
+        replies = route(LineBatch(data, session_name, first_seq, timestamp, timeout))
         count = data.count(b"\n")
-        yield receipts(replies, count, before)
+        yield receipts(replies, count, lines_before)
         if len(replies) < count or any(reply.get("retry") for reply in replies):
-            return  # a later line could overtake one of unknown fate
-        before += count
-        first = max((reply["seq"] + 1 for reply in replies if reply.get("ok")), default=first)
+            return  # a later line could overtake one whose outcome is unknown
+        lines_before += count
+        first_seq = max((reply["seq"] + 1 for reply in replies if reply.get("ok")), default=first_seq)
 
 
-def receipts(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) -> Answer:
+def receipts(replies: Sequence[Mapping[str, Any]], line_count: int, before: int = 0) -> Answer:
     """Return a line for each written message and an error for each other one. The exit code is 1 if there are errors.
 
-    `asked` lines were sent, and `before` lines of the input came before them.
+    `line_count` lines were sent, and `before` lines of the input came before them.
     """
     acks = [{**reply, "line": before + reply["line"]} if "line" in reply else reply for reply in replies]
     written = [f"{_name_message(ack)}: {_describe_position(ack)}" for ack in acks if ack.get("ok")]
@@ -122,9 +126,9 @@ def receipts(replies: Sequence[Mapping[str, Any]], asked: int, before: int = 0) 
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
     if any(ack.get("code") == "no_quorum" for ack in acks):
         errors.append(RECOVER_HINT)
-    missing = asked - len(written)
+    missing = line_count - len(written)
     if missing:
-        errors.append(f"{missing} of {plural(asked, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")
+        errors.append(f"{missing} of {plural(line_count, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")
     return Answer(written, acks, 1 if missing else 0, tuple(errors))
 
 

@@ -30,17 +30,24 @@ def status(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
 
 
 def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Answer:
-    """A row for each node, a line for each one with problems or faults, and the `warning` about the cluster, if any."""
+    """Return a row for each node, a line for each one with problems or faults, and the cluster's `warning`, if any."""
     columns = ("node", "role", *_NUMBERS)
-    table = Table(columns, tuple(map(_cells, nodes)), frozenset({"node", *_NUMBERS}))
-    notes = [f"{node.name}: {'; '.join(problems)}." for node in nodes if (problems := list(_notes(node)))]
+    table = Table(columns, tuple(map(_cells, nodes)), right=frozenset({"node", *_NUMBERS}))
+    notes = []
+    for node in nodes:
+        problems = list(_node_problems(node))
+        if problems:
+            notes.append(f"{node.name}: {'; '.join(problems)}.")
     healthy = sum(1 for node in nodes if node.get("healthy"))
+    has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
-        notes.append("These nodes do not say more. To see their roles and progress, let them answer `status` (docs/NODES.md).")
-    if 2 * healthy <= len(nodes) and all(node.get("leader") is None for node in nodes):
+        notes.append("These nodes report no details. To see their roles and progress, implement `status` (docs/NODES.md).")
+    if not has_majority and all(node.get("leader") is None for node in nodes):
         notes.append(RECOVER_HINT)
-    notes += [warning] if warning else []
-    return Answer((table, *notes), [_row(project, node) for node in nodes], 0 if 2 * healthy > len(nodes) else 1)
+    if warning:
+        notes.append(warning)
+    rows = [_to_json(project, node) for node in nodes]
+    return Answer((table, *notes), rows, exit_code=0 if has_majority else 1)
 
 
 def _cells(node: NodeStatus) -> tuple[str, ...]:
@@ -50,12 +57,17 @@ def _cells(node: NodeStatus) -> tuple[str, ...]:
         newest = max(int(reported["last"]), int(reported.get("leader_decided", 0)))
         lag = max(0, newest - int(reported["decided"]))
     numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
-    role = str(reported.get("role", "unknown")) if reported else node.state if node.state != "running" else "unreachable"
+    if reported:
+        role = str(reported.get("role", "unknown"))
+    elif node.state == "running":
+        role = "unreachable"
+    else:
+        role = node.state
     return str(node.node), role, *("-" if number is None else str(number) for number in numbers)
 
 
-def _notes(node: NodeStatus) -> Iterator[str]:
-    """Why a node is not healthy, its damage, and its active faults."""
+def _node_problems(node: NodeStatus) -> Iterator[str]:
+    """Yield why a node is not healthy, its damage, and its active faults."""
     if node.status is None:
         yield node.problem.rstrip(".")
         return
@@ -69,6 +81,6 @@ def _notes(node: NodeStatus) -> Iterator[str]:
         yield f"faults: {', '.join(kinds)}"
 
 
-def _row(project: str, node: NodeStatus) -> Mapping[str, Any]:
+def _to_json(project: str, node: NodeStatus) -> Mapping[str, Any]:
     head = {"project": project, "service": node.service, "node": node.node, "state": node.state}
     return {**head, "reachable": node.status is not None, **(node.status or {"problem": node.problem})}

@@ -7,7 +7,7 @@ import json
 import re
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -40,13 +40,13 @@ from votesync_cli.votes.stream import Selection, VoteStream
 from votesync_cli.votes.voters import VoterHistory
 from votesync_cli.votes.wording import fold, sentence
 
-FOLLOWED = 20  # earlier rounds that are shown first
-UNDER_WAY = 1.0  # seconds in which a round is written, if it can be
+DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
+WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
 
 FollowOption = Annotated[bool, typer.Option("--follow/--no-follow", "-f", help="Wait for new votes.")]
 LastOption = Annotated[
     str | None,
-    typer.Option("-n", "--last", metavar="N|all", help="Start with the last N rounds, or those of --event; default: 20."),
+    typer.Option("-n", "--last", metavar="N|all", help="Start with the last N rounds or selected events; default: 20."),
 ]
 NodeOption = Annotated[
     list[str] | None,
@@ -62,17 +62,22 @@ EventOption = Annotated[
     ),
 ]
 SinceOption = Annotated[
-    str | None, typer.Option("--since", metavar="TIME", help="Only events since then: 90s, 10m, 2h, or 2026-01-31T12:00:00.")
+    str | None,
+    typer.Option("--since", metavar="TIME", help="Only events since this time: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
 ]
 DenseOption = Annotated[
     bool | None,
-    typer.Option("--dense/--no-dense", help="One line a round, without its messages; default: with many nodes or rounds."),
+    typer.Option("--dense/--no-dense", help="One line per round, without messages; default: on for many nodes or rounds."),
 ]
 
 
 @dataclass(frozen=True, slots=True)
-class Display:
-    """What to print of the votes, and how. `keep` is the number of earlier rounds (None: all), `dense` None to choose."""
+class DisplayOptions:
+    """Which votes to print, and how.
+
+    `keep` is the number of earlier rounds to show (None: all). If `dense` is None, the layout is chosen
+    automatically.
+    """
 
     common: Common
     selection: Selection
@@ -99,7 +104,7 @@ def tail(
     Examples:
       votesync tail                     the last 20 rounds, then new ones
       votesync tail --no-follow -n 5    the last five rounds
-      votesync tail --dense             one line a round, with timings
+      votesync tail --dense             one line per round, with timings
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
@@ -108,57 +113,75 @@ def tail(
     if isinstance(subject, Path):
         case = Case.recorded(subject)
         selection = _select_in_run(case, node or (), events, since)
-        return _show_recorded_run(case, Display(common, selection, _last(last, follow=False), False, dense))
+        display = DisplayOptions(common, selection, keep=_last(last, follow=False), follow=False, dense=dense)
+        return _show_recorded_run(case, display)
     assert isinstance(subject, ComposeProject)
     keep = _last(last, follow=follow)
     with open_engine(common, subject) as engine:
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
-        selection = Selection(node_ids, events, point_in_time(since, time.time()) if since else None)
-        return _show_cluster(engine, subject, Display(common, selection, keep, follow, dense))
+        start = point_in_time(since, time.time()) if since else None
+        selection = Selection(node_ids, events, start)
+        return _show_cluster(engine, subject, DisplayOptions(common, selection, keep, follow, dense))
 
 
-def _show_cluster(engine: Engine, project: ComposeProject, display: Display) -> int:
-    """Print the last rounds of a cluster, and then new ones if it is followed."""
+def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
+    """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
     nodes = ask_nodes(engine, project, 1.0)
     if project.links is not None and not _have_vote_logs(engine, project, nodes):
         lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
-        return _plain(display.common, lines)
-    show = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
+        return _print_raw_logs(display.common, lines)
+    pipeline = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
     if not display.common.json:
-        _add_current_voters(show.voters, engine, project, nodes)
-    lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=_find_start(engine, project, display))
+        _add_current_voters(pipeline.voters, engine, project, nodes)
+    start = _find_start(engine, project, display)
+    lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=start)
     if not display.follow:
-        return read_all(lines, show, lambda last: _written_by_now(engine, project, last))
+        return read_all(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
+    return _follow_cluster(engine, project, display, nodes, lines, pipeline)
+
+
+def _follow_cluster(
+    engine: Engine,
+    project: ComposeProject,
+    display: DisplayOptions,
+    nodes: Sequence[NodeStatus],
+    lines: Iterator[LogLine],
+    pipeline: Show,
+) -> int:
+    """Print rounds as their log lines arrive, until the logs end or the user presses Ctrl-C. Return the exit code."""
     for node in nodes:
         if node.state != "running":
-            show.stream.hush(node.node)
-    first_round = 0 if display.keep is None else _written(nodes) - _reach(display.keep)
+            pipeline.stream.hush(node.node)
+    first_round = 0
+    if display.keep is not None:
+        first_round = _last_written_round(nodes) - _rounds_to_read(display.keep)
     sampler = Sampler(floor=max(0, first_round))
     if display.common.json:
-        return follow_logs(lines, show, sampler, sample=False)
-    if why := why_quiet(engine, project):
-        say(f"{why} These were the last rounds:")
+        return follow_logs(lines, pipeline, sampler, sample=False)
+    reason = why_quiet(engine, project)
+    if reason:
+        say(f"{reason} These were the last rounds:")
     try:
-        return follow_logs(lines, show, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+        return follow_logs(lines, pipeline, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
     except KeyboardInterrupt:
         if sys.stdout.isatty():
             sys.stdout.write("\r")  # so that the table's border overwrites the "^C" that the terminal has echoed
         raise
     finally:
-        show.output.finish()
+        pipeline.output.finish()
 
 
 def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
-    """Return whether any node has printed a vote-log event. Nodes that are not votesync's own need not."""
+    """Return whether any node has printed a vote-log event. Custom nodes are not required to."""
     return any(decode(line) for node in nodes for line in last_lines(engine, project, node.service))
 
 
-def _find_start(engine: Engine, project: ComposeProject, display: Display) -> float | None:
+def _find_start(engine: Engine, project: ComposeProject, display: DisplayOptions) -> float | None:
     """Return the Unix time from which the logs have to be read, or None for all of them."""
     selection = display.selection
     start = selection.since or 0.0
     if display.keep is not None and not selection.nodes and _wants_rounds(selection):
-        start = max(start, start_of_last_rounds(engine, project, _reach(display.keep)))
+        start = max(start, start_of_last_rounds(engine, project, _rounds_to_read(display.keep)))
     return start or None
 
 
@@ -167,94 +190,102 @@ def _wants_rounds(selection: Selection) -> bool:
 
 
 def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
-    """Ask the node with the longest log who votes, since the part of the logs that is read may not say."""
-    if project.links is not None:  # the members of such a cluster never change
+    """Ask the node with the longest log who votes, since the part of the logs that is read may not contain that."""
+    if project.links is not None:  # the members of a cluster of custom nodes never change
         voters.add(0, (node.id for node in project.nodes))
         return
-    furthest = max(nodes, key=lambda node: int(node.get("decided") or -1))
+    most_advanced = max(nodes, key=lambda node: int(node.get("decided") or -1))
     try:
-        answer: dict[str, Any] = ask_node(engine, project, furthest.service, {"op": "members"}, 1.0)
+        answer: dict[str, Any] = ask_node(engine, project, most_advanced.service, {"op": "members"}, 1.0)
     except VotesyncError:  # no node runs: the table then counts votes without naming a total
         return
     if "members" in answer:
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
-def _plain(common: Common, lines: Iterable[LogLine]) -> int:
-    """The output of nodes that are not votesync's own, as they wrote it, and in words what happened to their links."""
+def _print_raw_logs(common: Common, lines: Iterable[LogLine]) -> int:
+    """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
     reader = LogReader()
     say("These nodes print no vote-log events (docs/VOTELOG.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in while_output_is_open(iter(lines)):
-            event = None if common.json else reader.read(line.line)
-            text = sentence(*fold([event])) if isinstance(event, Happening) else line.line
-            row = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
-            sys.stdout.write(f"{row}\n" if common.json else f"{line.service} | {text}\n")
+            if common.json:
+                text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
+            else:
+                event = reader.read(line.line)
+                message = sentence(*fold([event])) if isinstance(event, Happening) else line.line
+                text = f"{line.service} | {message}"
+            sys.stdout.write(f"{text}\n")
             sys.stdout.flush()
     return 0
 
 
-def _written(nodes: Iterable[NodeStatus]) -> int:
-    """The last round that is in the file, as far as these nodes know."""
+def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
+    """Return the last round that is in the file, as far as these nodes know."""
     return max((int(node.get("written_round") or 0) for node in nodes), default=0)
 
 
-def _written_by_now(engine: Engine, project: ComposeProject, last: int) -> int:
-    """The last round that the cluster has written. Waits a moment for the round `last`, unless no node runs."""
-    for _ in ticks(UNDER_WAY):
+def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
+    """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
+    for _ in ticks(WRITE_TIMEOUT):
         nodes = ask_nodes(engine, project, 1.0)
-        if _written(nodes) >= last or not any(node.status for node in nodes):
+        if _last_written_round(nodes) >= last or not any(node.status for node in nodes):
             break
-    return _written(nodes)
+    return _last_written_round(nodes)
 
 
-def _reach(keep: int) -> int:
-    """How many rounds to read so that the last `keep` are complete, even if some of them are not shown."""
+def _rounds_to_read(keep: int) -> int:
+    """Return how many rounds to read so that the last `keep` are complete, even if some rounds are not shown."""
     return 2 * keep + 64
 
 
 def _select_in_run(case: Case, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
     """Return the selection for a recorded run; `since` counts back from its end.
 
-    Raises: Inconclusive where there is no vote log, UsageError.
+    Raises: Inconclusive if the run has no vote logs; UsageError.
     """
     assert isinstance(case.logs, LogFiles)
     nodes = case.logs.node_ids()
     if not nodes:
         raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
     end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
-    node_ids = frozenset(_node_of(name, nodes) for name in names)
-    return Selection(node_ids, events, point_in_time(since, end) if since else None)
+    node_ids = frozenset(_parse_node_id(name, nodes) for name in names)
+    start = point_in_time(since, end) if since else None
+    return Selection(node_ids, events, start)
 
 
-def _show_recorded_run(case: Case, display: Display) -> int:
+def _show_recorded_run(case: Case, display: DisplayOptions) -> int:
     assert isinstance(case.logs, LogFiles)
-    show = _build_pipeline(display, case.logs.node_ids(), partial(read_from_files, [case.file]))
-    return read_all(case.logs.by_time(display.selection.since), show)
+    pipeline = _build_pipeline(display, case.logs.node_ids(), partial(read_from_files, [case.file]))
+    return read_all(case.logs.by_time(display.selection.since), pipeline)
 
 
-def _node_of(text: str, nodes: Sequence[int]) -> int:
+def _parse_node_id(text: str, nodes: Sequence[int]) -> int:
     """Find a node of a recorded run by its id or service name.
 
     Raises: UsageError.
     """
     match = re.fullmatch(r"(cluster_sync_)?(\d{1,4})", text)
-    node = int(match[2]) - bool(match[1]) if match else -1
+    node = -1
+    if match:
+        node = int(match[2])
+        if match[1]:  # services are numbered from 1, node ids from 0
+            node -= 1
     if node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
     return node
 
 
-def _build_pipeline(display: Display, nodes: Sequence[int], read_file: ByteReader) -> Show:
-    """Return what turns log lines into output. Where no rounds are selected, `keep` counts the other events."""
-    past = LastRounds(display.keep, RoundView if _wants_rounds(display.selection) else Happening)
+def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> Show:
+    """Return the pipeline that turns log lines into output. If no rounds are selected, `keep` counts the other events."""
+    last_rounds = LastRounds(display.keep, RoundView if _wants_rounds(display.selection) else Happening)
     voters = VoterHistory()
     output = JsonOutput() if display.common.json else _build_output(display, nodes, voters, read_file)
-    return Show(VoteStream(nodes), display.selection, output, past, voters)
+    return Show(VoteStream(nodes), display.selection, output, last_rounds, voters)
 
 
-def _build_output(display: Display, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> Output:
-    from votesync_cli.views import round_table, tail, terminal  # --json does without rich
+def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> Output:
+    from votesync_cli.views import round_table, tail, terminal  # imported late: --json does not need rich
 
     common = display.common
     console = terminal.console(sys.stdout, color=common.color, plain=common.plain)
@@ -265,15 +296,18 @@ def _build_output(display: Display, nodes: Sequence[int], voters: VoterHistory, 
     output = tail.TailTable(console, nodes, display.selection.events, table=table)
     if display.dense is False:
         return output
-    return tail.DenseWhenFast(output) if display.follow else tail.DenseWhenLong(output)
+    if display.follow:
+        return tail.DenseWhenFast(output)
+    return tail.DenseWhenLong(output)
 
 
 def _events(names: Iterable[str]) -> frozenset[str]:
     """Parse the requested events.
 
-    Raises: UsageError for one that there is not.
+    Raises: UsageError for an unknown event.
     """
-    wanted = frozenset(part for name in names for part in name.replace("-", "_").split(",") if part)
+    parts = ",".join(names).replace("-", "_").split(",")
+    wanted = frozenset(part for part in parts if part)
     unknown = sorted(wanted - HAPPENINGS - {ROUND})
     if unknown:
         raise UsageError(f"Unknown event {unknown[0]!r}.", f"Use {', '.join(sorted(HAPPENINGS | {ROUND}))}.")
@@ -281,12 +315,12 @@ def _events(names: Iterable[str]) -> frozenset[str]:
 
 
 def _last(text: str | None, *, follow: bool) -> int | None:
-    """How many earlier rounds to show; None for all.
+    """Parse the value of -n: the number of earlier rounds to show, or None for all.
 
     Raises: UsageError.
     """
     if text is None:
-        return FOLLOWED if follow else None
+        return DEFAULT_LAST_ROUNDS if follow else None
     if text == "all":
         return None
     if not text.isascii() or not text.isdigit() or len(text) > 12:

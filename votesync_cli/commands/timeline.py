@@ -24,7 +24,7 @@ from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import MOST_LOST
 
-MANY = 300  # rounds above which one flat picture is hard to read
+MAX_SVG_ROUNDS = 300  # with more, a static picture is hard to read
 
 RoundsOption = Annotated[
     str | None, typer.Option("--rounds", metavar="A..B", help="Only these rounds: 12, 10..20, 10.., or ..20.")
@@ -58,44 +58,50 @@ def timeline(
       votesync timeline -n 5               the last five rounds
       votesync timeline --html run.html    a page to zoom and filter
     """
-    choice = _parse_choice(rounds, last)._replace(clients=clients)
+    scope = _parse_scope(rounds, last)._replace(clients=clients)
     overrides = Overrides(history, votes).checked()
-    with open_case(common, find_subject(common, run, needs_votes=votes is None), overrides) as case:
+    subject = find_subject(common, run, needs_votes=votes is None)
+    with open_case(common, subject, overrides) as case:
         index = case.index_votes()
-        rows = _verdict(verdict) if verdict is not None else case.saved_verdict()
-        if html is not None and svg is None and shiviz is None and choice == EVERYTHING:
-            save_page(html, whole_run_page(case, index, rows))
+        verdict_rows = _read_verdict_file(verdict) if verdict is not None else case.saved_verdict()
+        if html is not None and svg is None and shiviz is None and scope == EVERYTHING:
+            save_page(html, whole_run_page(case, index, verdict_rows))
             return 0
-        recording = votes_to_draw(case, index, _select_rounds(index, choice), with_messages=clients or has_violations(rows))
-    choice = _limit_to_last(choice, recording)
-    _require_rounds(rounds, choice, index, recording)
-    picture = diagram_of(case, recording, rows, choice)
+        needs_messages = clients or has_violations(verdict_rows)
+        recording = votes_to_draw(case, index, _select_rounds(index, scope), with_messages=needs_messages)
+    scope = _limit_to_last(scope, recording)
+    _require_rounds(rounds, scope, index, recording)
+    diagram = diagram_of(case, recording, verdict_rows, scope)
     if svg is None and html is None and shiviz is None:
-        return _shown(picture, common)
+        return _show_diagram(diagram, common)
     if html is not None:
-        save_page(html, [run_page(case, recording, rows, picture)])
+        save_page(html, [run_page(case, recording, verdict_rows, diagram)])
     if shiviz is not None:
-        save_page(shiviz, as_shiviz(picture))
+        save_page(shiviz, as_shiviz(diagram))
     if svg is not None:
-        _write_svg(svg, picture, case.title)
+        _write_svg(svg, diagram, case.title)
     return 0
 
 
-def _write_svg(path: Path, picture: Timeline, title: str) -> None:
-    save_page(path, as_svg(picture, f"votesync: {title}"))
-    if len(picture.rounds) > MANY:
-        say(f"The SVG has {len(picture.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which suits many.")
+def _write_svg(path: Path, diagram: Timeline, title: str) -> None:
+    save_page(path, as_svg(diagram, f"votesync: {title}"))
+    if len(diagram.rounds) > MAX_SVG_ROUNDS:
+        say(f"The SVG has {len(diagram.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which can zoom.")
 
 
-def _select_rounds(index: VoteLogIndex, choice: DiagramScope) -> range:
-    """Return the rounds that have to be decoded to draw a choice."""
-    if choice.newest is not None:  # some numbers belong to empty rounds, or to votes whose proposals were not read any more
-        count = 2 * choice.newest + MOST_LOST
-        while count < len(index.rounds) and len(_list_proposed(index.read_rounds(index.rounds[-count:]))) < choice.newest:
+def _select_rounds(index: VoteLogIndex, scope: DiagramScope) -> range:
+    """Return the rounds that have to be decoded to draw `scope`."""
+    if scope.newest is not None:
+        # Read more than was asked for: some numbers belong to empty rounds, or to votes whose proposals were not read.
+        count = 2 * scope.newest + MOST_LOST
+        while count < len(index.rounds):
+            recording = index.read_rounds(index.rounds[-count:])
+            if len(_list_proposed(recording)) >= scope.newest:
+                break
             count *= 4
         return index.rounds[-count:]
-    first = index.rounds.start if choice.first is None else choice.first
-    stop = index.rounds.stop if choice.last is None else choice.last + 1
+    first = index.rounds.start if scope.first is None else scope.first
+    stop = index.rounds.stop if scope.last is None else scope.last + 1
     return range(first, stop)
 
 
@@ -105,19 +111,19 @@ def _list_proposed(recording: Recording) -> list[int]:
     return sorted(trace.round for trace in traces if any(proposal.ballot for proposal in trace.proposals.values()))
 
 
-def _limit_to_last(choice: DiagramScope, recording: Recording) -> DiagramScope:
+def _limit_to_last(scope: DiagramScope, recording: Recording) -> DiagramScope:
     """Choose the last proposed rounds. While a cluster runs, logs that were read later may have votes on newer ones."""
-    if choice.newest is None:
-        return choice
+    if scope.newest is None:
+        return scope
     proposed = _list_proposed(recording)
-    if len(proposed) >= choice.newest:
-        choice = choice._replace(first=proposed[-choice.newest])
+    if len(proposed) >= scope.newest:
+        scope = scope._replace(first=proposed[-scope.newest])
     if proposed and proposed[-1] < max(recording.traces):
-        choice = choice._replace(last=proposed[-1])
-    return choice
+        scope = scope._replace(last=proposed[-1])
+    return scope
 
 
-def _parse_choice(rounds: str | None, last: int | None) -> DiagramScope:
+def _parse_scope(rounds: str | None, last: int | None) -> DiagramScope:
     """Parse --rounds and --last.
 
     Raises: UsageError.
@@ -129,20 +135,25 @@ def _parse_choice(rounds: str | None, last: int | None) -> DiagramScope:
     match = re.fullmatch(r"(\d{1,15})?(\.\.|-)?(\d{1,15})?", rounds)
     if match is None or (match[1] is None and match[3] is None):
         raise UsageError(f"--rounds cannot be {rounds!r}.", "For example: --rounds 10..20")
-    first = int(match[1]) if match[1] else None
-    upto = int(match[3]) if match[3] else first if match[2] is None else None
-    if first is not None and upto is not None:
-        first, upto = sorted((first, upto))
-    return DiagramScope(first, upto)
+    first_text, separator, last_text = match.groups()
+    first_round = int(first_text) if first_text else None
+    last_round = int(last_text) if last_text else None
+    if last_round is None and separator is None:  # a single round
+        last_round = first_round
+    if first_round is not None and last_round is not None:
+        first_round, last_round = sorted((first_round, last_round))
+    return DiagramScope(first_round, last_round)
 
 
 def _round_numbers(recording: Recording) -> list[int]:
-    return list(recording.traces if recording.custom is None else recording.rounds_by_offset.values())
+    if recording.custom is None:
+        return list(recording.traces)
+    return list(recording.rounds_by_offset.values())
 
 
-def _require_rounds(rounds: str | None, choice: DiagramScope, index: VoteLogIndex, recording: Recording) -> None:
+def _require_rounds(rounds: str | None, scope: DiagramScope, index: VoteLogIndex, recording: Recording) -> None:
     """Raise Inconclusive if --rounds names only rounds that the logs do not have."""
-    if rounds is not None and not any(map(choice.has, _round_numbers(recording))):
+    if rounds is not None and not any(map(scope.has, _round_numbers(recording))):
         raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
 
 
@@ -152,19 +163,19 @@ def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
     return describe_coverage(index)
 
 
-def _verdict(path: Path) -> list[dict[str, Any]]:
-    """The rows of a verdict. Raises: UsageError, OSError."""
+def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
+    """Read the rows that `verify --json` printed. Raises: UsageError, OSError."""
     try:
         return read_verdict(path.read_text(encoding="utf-8").splitlines())
     except ValueError:
         raise UsageError(f"{path} is not a verdict.", "To create one: votesync verify --json > verdict.jsonl") from None
 
 
-def _shown(picture: Timeline, common: Common) -> Timeline | int:
-    """The picture, to be printed; 0 where it has been scrolled through."""
+def _show_diagram(diagram: Timeline, common: Common) -> Timeline | int:
+    """Show the diagram in a scrollable view and return 0. Without a terminal, return the diagram to be printed."""
     if not common.interactive:
-        return picture
+        return diagram
     from votesync_cli.views.live import application, reading
 
-    application.run_app(lambda: reading.TimelineApp(picture), common)
+    application.run_app(lambda: reading.TimelineApp(diagram), common)
     return 0

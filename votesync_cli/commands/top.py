@@ -1,4 +1,4 @@
-"""`votesync top` and `votesync who`: the nodes' own status, and what their vote logs say of the last seconds."""
+"""`votesync top` and `votesync who`: the nodes' own status, and the last seconds of their vote logs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.watch import PAST, ClusterControls, board_now
+from votesync_cli.actions.watch import HISTORY_SECONDS, ClusterControls, board_now
 from votesync_cli.common import Common
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import ask_nodes
@@ -24,7 +24,7 @@ IntervalOption = Annotated[
 
 
 def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0) -> Iterator[Board]:
-    """Show the whole cluster on one live screen, and act on it: kill, pause or restart nodes, cut links, read logs.
+    """Show the whole cluster on one live screen, and control it: kill, pause or restart nodes, cut links, read logs.
 
     Press ? for all keys. With --once, the exit code is 1 if no majority of the nodes is healthy.
 
@@ -34,7 +34,7 @@ def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0
     """
     with open_project(common) as (engine, project):
         if once or not (sys.stdout.isatty() or common.json):
-            yield board_now(engine, project, PAST, max(2.0, interval))
+            yield board_now(engine, project, HISTORY_SECONDS, max(2.0, interval))
             return
         ask_nodes(engine, project, max(2.0, interval))  # fails at once if there are none
         controls = ClusterControls(common, engine, project, interval)
@@ -53,7 +53,7 @@ def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0
 def who(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
-    A turn takes about a millisecond, so it often shows the node that wrote last.
+    A turn takes about a millisecond, so this often shows the node that wrote last.
 
     Examples:
       votesync who

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.draft import drafted
-from votesync_cli.actions.start import refuse_second_engine, start_cluster
+from votesync_cli.actions.start import Started, refuse_second_engine, start_cluster
 from votesync_cli.common import Common
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import flags_of, open_engine
@@ -18,7 +18,8 @@ from votesync_cli.flags import ClusterOptions, ForceOption, TimeoutOption
 from votesync_cli.project.services import OUTPUT, ComposeProject
 from votesync_cli.result import Answer, Said, Table, plural
 
-NEXT = (
+# Suggested after a successful start: a command and its description.
+NEXT_STEPS = (
     ("tail", "watch the votes; Ctrl-C ends only the view"),
     ("kill {node}", "break something, in another terminal"),
     ("verify", "check {file}"),
@@ -53,62 +54,80 @@ def up(
         project = drafted(common, cluster, force=force, fresh=fresh).project
         with open_engine(common, project) as engine:
             refuse_second_engine(project, engine)
-            return planned(project.name, engine.name, plan(project, engine.observe(project), engine.homes(project)))
+            steps = plan(project, engine.observe(project), engine.homes(project))
+            return planned(project.name, engine.name, steps)
     started = start_cluster(common, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
-    return _summary(*started)
+    return _summarize(started)
 
 
 def planned(project: str, engine: str, steps: Sequence[Operation]) -> Answer:
-    """The output of `--dry-run`: a row for each step."""
+    """Return the output of `--dry-run`: a row for each step."""
     table = Table(("step", "service", "reason"), tuple((step.kind, step.service, step.reason) for step in steps))
-    return Answer(
-        (table, f"{plural(len(changes(steps)), 'change')} to project {project} on the {engine} engine."), _rows(steps)
-    )
+    summary = f"{plural(len(changes(steps)), 'change')} to project {project} on the {engine} engine."
+    return Answer((table, summary), _steps_to_json(steps))
 
 
-def _rows(steps: Sequence[Operation]) -> list[dict[str, str]]:
+def _steps_to_json(steps: Sequence[Operation]) -> list[dict[str, str]]:
     return [{"kind": step.kind, "service": step.service, "reason": step.reason} for step in steps]
 
 
-def _summary(project: ComposeProject, engine: str, done: Sequence[Operation], nodes: Sequence[NodeStatus] | None) -> Said:
+def _summarize(started: Started) -> Said:
+    """Return the output of `up`: what is running, and what to try next."""
+    project = started.project
     facts: dict[str, object] = {
         "project": project.name,
-        "engine": engine,
+        "engine": started.engine,
         "nodes": len(project.nodes),
         "clients": len(project.clients),
-        "operations": _rows(done),
-        "formed": nodes is not None,
+        "operations": _steps_to_json(started.changes),
+        "formed": started.nodes is not None,
         "secured": project.is_secured,
         "insecure": bool(project.warning),
-        "leader": leader(nodes) if nodes else None,
+        "leader": leader(started.nodes) if started.nodes else None,
         "output": str(project.output),
     }
-    head = f"{project.name}: {plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
-    head += f" on the {engine} engine, " + _readiness(nodes)
-    head += "" if done else " Everything is up to date."
-    head += f"\n{project.warning}" if project.warning else ""
+    services = f"{plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
+    headline = f"{project.name}: {services} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
+    if not started.changes:
+        headline += " Everything is up to date."
+    lines = [headline]
+    if project.warning:
+        lines.append(project.warning)
+    lines.append("Next:")
+    lines += _format_next_steps(project)
+    return Said("up", "\n".join(lines), facts)
+
+
+def _format_next_steps(project: ComposeProject) -> list[str]:
+    """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
     flags = flags_of(project)
-    file = f"{project.shared_dir.name}/{'*/' if project.has_copies else ''}{OUTPUT}"
-    node = "leader" if project.links is None else len(project.nodes) - 1  # other nodes need not say which of them leads
-    words = {"node": node, "file": file, "duration": _duration(project)}
-    commands = [(verb.format(**words) + flags, what.format(**words)) for verb, what in NEXT]
-    width = max(len(verb) for verb, _ in NEXT) + len(flags)
-    lines = [f"  votesync {command:<{width}}  {what}" for command, what in commands]
-    return Said("up", "\n".join([head, "Next:", *lines]), facts)
+    output_name = f"*/{OUTPUT}" if project.has_copies else OUTPUT
+    # Custom nodes need not report which of them is the leader, so suggest an id for them.
+    node = "leader" if project.links is None else len(project.nodes) - 1
+    values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
+    width = max(len(command) for command, _ in NEXT_STEPS) + len(flags)
+    lines = []
+    for command, description in NEXT_STEPS:
+        arguments = command.format(**values) + flags
+        lines.append(f"  votesync {arguments:<{width}}  {description.format(**values)}")
+    return lines
 
 
-def _duration(project: ComposeProject) -> str:
-    """How long the clients send, if a rate was chosen."""
-    try:
-        environments = [client.environment for client in project.clients]
-        sent = [(int(environment["MESSAGES"]), float(environment.get("RATE") or 0)) for environment in environments]
-        seconds = max((messages / rate for messages, rate in sent if rate), default=0.0)
-    except (KeyError, ValueError):  # a file written by hand; the client says what is wrong with it
-        return ""
+def _describe_duration(project: ComposeProject) -> str:
+    """Return a clause that says how long the clients will send, or "" if they have no rate."""
+    seconds = 0.0
+    for client in project.clients:
+        try:
+            messages = int(client.environment["MESSAGES"])
+            rate = float(client.environment.get("RATE") or 0)
+        except (KeyError, ValueError):  # a hand-written compose file; the client itself reports the mistake
+            return ""
+        if rate:
+            seconds = max(seconds, messages / rate)
     return f", in about {seconds:,.0f} s" if seconds >= 1 else ""
 
 
-def _readiness(nodes: Sequence[NodeStatus] | None) -> str:
+def _describe_readiness(nodes: Sequence[NodeStatus] | None) -> str:
     if not nodes:
         return "started without waiting."
     leader_id = leader(nodes)

@@ -25,18 +25,18 @@ from votesync_cli.verify.mending import mended
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report
 
-LARGE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
+PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
 
 FileArgument = Annotated[
     Path | None,
     typer.Argument(
         metavar="[FILE]",
-        help="File to check, or - for standard input; default: the project's output.txt, or its furthest copy.",
+        help="File to check, or - for standard input; default: the project's output.txt, or its most complete copy.",
         readable=False,
     ),
 ]
 SelfTestOption = Annotated[
-    bool, typer.Option("--self-test", help="Damage copies of the file and show that each damage is detected.")
+    bool, typer.Option("--self-test", help="Damage copies of the file and show that the checks detect it.")
 ]
 StrictOption = Annotated[bool, typer.Option("--strict", help="Exit with 3 if any rule is not fully checked.")]
 JournalsOption = Annotated[
@@ -59,12 +59,12 @@ def verify(
 
     Examples:
       votesync verify                 the project's output.txt, with all evidence
-      votesync verify other.txt       any file, by its text alone
+      votesync verify other.txt       any file, using only its text
       votesync verify --run latest    the last recorded run
       votesync verify --strict        for CI: missing evidence is not a pass
     """
     if run is not None and target is not None:
-        raise UsageError("FILE and --run cannot be combined.", "A run brings its own output.txt: omit FILE.")
+        raise UsageError("FILE and --run cannot be combined.", "A run has its own output.txt: omit FILE.")
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = Overrides(history, votes, journals)
@@ -77,7 +77,9 @@ def verify(
         evidence = case.evidence()
     if self_test:
         return _run_self_test(case, evidence)
-    if target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir():
+    # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
+    is_copy = target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir()
+    if is_copy:
         report = _check_copy(common, case.file, evidence)
     else:
         with _show_progress(common, case.size) as progress:
@@ -87,7 +89,9 @@ def verify(
 
 
 # \b keeps Click from wrapping these lines.
-verify.__doc__ = "\n".join([inspect.cleandoc(verify.__doc__ or ""), "", "\b", *rules_help()])
+verify.__doc__ = "\n".join(
+    [inspect.cleandoc(verify.__doc__ or ""), "", "\b", "Promises, and the rules that check them:", *rules_help()]
+)
 
 
 def _run_self_test(case: Case, evidence: Evidence) -> Report | Answer:
@@ -97,19 +101,21 @@ def _run_self_test(case: Case, evidence: Evidence) -> Report | Answer:
 
 
 def _check_copy(common: Common, file: Path, evidence: Evidence) -> Report:
-    """Check a copy by what it says, whatever Windows, an editor or mail has done to it."""
+    """Check a copy of the file, ignoring changes of encoding and line endings by Windows, an editor or a mail program."""
     with mended(file) as (text, differences):
-        note = f"This copy has {' and '.join(differences)}, and is judged by what it says." if differences else ""
-        evidence = replace(evidence, notes=(*evidence.notes, note) if note else evidence.notes)
+        if differences:
+            note = f"This copy has {' and '.join(differences)}; only its text is checked."
+            evidence = replace(evidence, notes=(*evidence.notes, note))
         size = text.stat().st_size
         with _show_progress(common, size) as progress:
-            return replace(check(text, evidence, size, progress), file=str(file))
+            report = check(text, evidence, size, progress)
+        return replace(report, file=str(file))
 
 
 @contextlib.contextmanager
 def _show_progress(common: Common, size: int) -> Iterator[Callable[[int], None] | None]:
-    """Yield a function that moves a progress bar, if the file is large and somebody is looking."""
-    if size < LARGE or not common.redraw or not sys.stderr.isatty():
+    """Yield a function that updates a progress bar, or None if the file is small or stderr is not a terminal."""
+    if size < PROGRESS_MIN_SIZE or not common.redraw or not sys.stderr.isatty():
         yield None
         return
     with typer.progressbar(length=size, label="Checking", file=sys.stderr) as bar:

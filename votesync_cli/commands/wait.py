@@ -1,4 +1,4 @@
-"""`votesync wait`: until all clients have finished."""
+"""`votesync wait`: wait until all clients have finished."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from votesync_cli.progress import say
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Answer
 
-REQUEST_TIMEOUT = 30.0  # seconds for starting a Python beside a client
-BY_SIGNAL = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
+REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
+SIGNAL_EXIT_CODES = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
-LimitOption = Annotated[
+TimeoutOption = Annotated[
     float | None,
     typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=seconds),
 ]
 
 
-def wait(common: Common, timeout: LimitOption = None) -> Answer:
+def wait(common: Common, timeout: TimeoutOption = None) -> Answer:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
@@ -42,21 +42,26 @@ def wait(common: Common, timeout: LimitOption = None) -> Answer:
     with open_project(common) as (engine, project):
         if not project.clients:
             raise Inconclusive(f"{project.file.name} has no clients to wait for.", "Send messages with `votesync send`.")
-        ended = await_clients(engine, project, float("inf") if timeout is None else time.monotonic() + timeout)
+        deadline = float("inf") if timeout is None else time.monotonic() + timeout
+        ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
-        return client_summary(ended, {name: "".join(last_lines(engine, project, name, 1)) for name in failed})
+        last_output = {name: "".join(last_lines(engine, project, name, 1)) for name in failed}
+        return client_summary(ended, last_output)
 
 
 def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[Observed]:
-    """The clients, once all of them have ended.
+    """Wait until all clients have ended, and return them.
 
-    Raises: CommandFailed where one does not exist, TimedOut.
+    Raises: CommandFailed if one does not exist; TimedOut.
     """
-    waiting, reported, has_looked_again = -1, set[str](), False
+    waiting = -1  # the number of running clients that was last reported
+    reported: set[str] = set()
+    has_looked_again = False
     slow = {client.name for client in project.clients if has_default_rate(client.environment)}
     for _ in ticks(deadline - time.monotonic()):
         seen = {service.service: service for service in engine.observe(project)}
-        if missing := [client.name for client in project.clients if client.name not in seen]:
+        missing = [client.name for client in project.clients if client.name not in seen]
+        if missing:
             raise no_such_service(project, missing[0])
         clients = [seen[client.name] for client in project.clients]
         running = [client for client in clients if client.state not in ENDED]
@@ -70,13 +75,15 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
         ready = [name for name in reachable if name in slow]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
-        idle = set(filter(None, map(why_idle, running)))
-        for why in sorted(idle - reported):
-            say(why)
-        reported = idle
-    names = ", ".join(f"{client.service} ({client.state})" for client in running[:4]) + " …" * (len(running) > 4)
-    why = "".join(f" {line}" for line in sorted(idle))
-    raise TimedOut(f"Timed out waiting for {names}.{why}", "See `votesync status`, or wait longer with --timeout.")
+        idle_reasons = set(filter(None, map(why_idle, running)))
+        for reason in sorted(idle_reasons - reported):
+            say(reason)
+        reported = idle_reasons
+    names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
+    if len(running) > 4:
+        names += " …"
+    message = " ".join([f"Timed out waiting for {names}.", *sorted(idle_reasons)])
+    raise TimedOut(message, "See `votesync status`, or wait longer with --timeout.")
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:
@@ -93,23 +100,25 @@ def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[
         return
     for service in engine.observe(project):
         if service.service in problems and service.state not in ENDED:  # a client that has just finished is no problem
-            say(f"{service.service} goes on at its default rate: {problems[service.service]}")
+            say(f"{service.service} continues at its default rate: {problems[service.service]}")
 
 
-def client_summary(clients: Sequence[Observed], last_words: Mapping[str, str]) -> Answer:
-    """A summary, and a line for each client that failed; `last_words` has the last line that each of those wrote."""
+def client_summary(clients: Sequence[Observed], last_output: Mapping[str, str]) -> Answer:
+    """Return a summary, and a line for each client that failed. `last_output` has the last line that each of those wrote."""
     failed = [client for client in clients if client.exit_code != 0]
     done = len(clients) - len(failed)
     head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done else ''}."
-    rows = [{"service": one.service, "exit_code": one.exit_code, "ok": one.exit_code == 0} for one in clients]
-    return Answer((head, *(_ending(client, last_words.get(client.service, "")) for client in failed)), rows, 1 if failed else 0)
+    failures = [_describe_failure(client, last_output.get(client.service, "")) for client in failed]
+    rows = [{"service": client.service, "exit_code": client.exit_code, "ok": client.exit_code == 0} for client in clients]
+    return Answer((head, *failures), rows, exit_code=1 if failed else 0)
 
 
-def _ending(client: Observed, last_line: str) -> str:
-    """How a client failed, and its progress. Its last line is an event, or the error that stopped it."""
-    how = BY_SIGNAL.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
+def _describe_failure(client: Observed, last_line: str) -> str:
+    """Describe how a client failed and how far it got. Its last line is an event, or the error that stopped it."""
+    outcome = SIGNAL_EXIT_CODES.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
     try:
-        done = json.loads(last_line)
-        return f"{client.service} {how}: {done['acked']} of {done['of']} messages acknowledged, {done['unknown']} unknown."
+        progress = json.loads(last_line)
+        counts = f"{progress['acked']} of {progress['of']} messages acknowledged, {progress['unknown']} unknown"
+        return f"{client.service} {outcome}: {counts}."
     except (ValueError, TypeError, KeyError):
-        return f"{client.service} {how}: {last_line or 'no output'}"
+        return f"{client.service} {outcome}: {last_line or 'no output'}"
