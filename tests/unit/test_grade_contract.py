@@ -30,7 +30,7 @@ def append(**came):
         (append(reply=b'{"ok":true,"session":"c0"}'), 'The field "seq" is missing.'),
         (append(reply=b'{"ok":"true","session":"c0","seq":1}'), '"ok" has to be true.'),
         (append(reply=b'{"ok":true,"session":"c0","seq":"1"}'), '"seq" has to be a whole number'),
-        (append(reply=b'{"ok":true,"session":"c0","seq":2}'), '"seq" has to be that of the request.'),
+        (append(reply=b'{"ok":true,"session":"c0","seq":2}'), '"seq" has to be the same as in the request.'),
         (append(fragment=b'{"ok":true}'), "newline"),
         (append(is_closed=True), "Keep the connection open"),
         (append(), "flush"),

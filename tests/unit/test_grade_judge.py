@@ -48,7 +48,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
         'sent: 0.00 s  client c0 to node 0, message 1: "1", time 1001',
         "fault: 0.05 s  Killed node 0",
         "answered: 0.10 s  node 0 says that message 1 is in the file",
-        "file: nothing of message 1 of client c0",
+        "file: no block for message 1 of client c0",
         "expected: the message is in the file when it is acknowledged, and stays there",
         "verify: The file violates no-loss (1 block in 1 round).",
     ]

@@ -1,1 +1,1 @@
-"""Whole experiments on clusters of their own. The verbs here are made of those in `commands/`."""
+"""Experiments that run clusters of their own. They are built from the commands in `commands/`."""

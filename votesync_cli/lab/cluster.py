@@ -1,4 +1,4 @@
-"""`Cluster`: a cluster in a `with` block, for programs and tests. Its methods are the verbs of the command line.
+"""`Cluster`: a cluster in a `with` block, for programs and tests. Its methods are the commands of the command line.
 
 with Cluster(nodes=5) as cluster:
     with cluster.load(clients=5, messages=200):
@@ -55,19 +55,19 @@ __tracebackhide__ = True  # pytest shows the line of the test, not of this modul
 PROGRESS = logging.getLogger("votesync")  # what the command line prints on stderr
 
 
-class _Terminal(io.StringIO):
-    """Takes lines that are as wide as the terminal."""
+class _TerminalBuffer(io.StringIO):
+    """A buffer that claims to be a terminal, so that output is laid out for the terminal's width."""
 
     def isatty(self) -> bool:
         return True
 
 
 class Cluster:
-    """A cluster that starts with the block and is removed at its end. Errors are those of `votesync_cli.errors`.
+    """A cluster that starts with the `with` block and is removed at its end. Errors are those of `votesync_cli.errors`.
 
-    `node` is the command of a node of your own (docs/NODES.md), and `options` are further ones of `votesync up`:
-    `writer="winner"`, `election_min_ms=200`. The shared file and the evidence stay in `directory`; without one, they are in a
-    temporary directory, which stays only after an exception in the block.
+    `node` is the command of a custom node (docs/NODES.md). `options` are other options of `votesync up`, such as
+    `writer="winner"` or `election_min_ms=200`. The shared file and the evidence are kept in `directory`. Without
+    one, they are in a temporary directory, which is kept only if the block raises an exception.
     """
 
     def __init__(
@@ -83,9 +83,12 @@ class Cluster:
         self._loads: list[Load] = []
         self._is_temporary = directory is None
         self.directory = Path(directory or f"{tempfile.gettempdir()}/votesync-{secrets.token_hex(4)}").resolve()
-        self._common = Common(project_name(None, {}, self.directory.name), self.directory / DEFAULT_FILE, engine, no_color=True)
-        pace = {} if (self.directory / DEFAULT_FILE).exists() else {"rate": 0.0}  # nobody watches a new one
-        self._options = ClusterOptions(nodes=nodes, node=node, **{"clients": 0, **pace, **options})
+        compose_file = self.directory / DEFAULT_FILE
+        self._common = Common(project_name(None, {}, self.directory.name), compose_file, engine, no_color=True)
+        defaults: dict[str, Any] = {"clients": 0}
+        if not compose_file.exists():
+            defaults["rate"] = 0.0  # full speed: the default rate is slowed down for people who watch
+        self._options = ClusterOptions(nodes=nodes, node=node, **(defaults | options))
 
     def __enter__(self) -> Cluster:
         self.up()
@@ -98,25 +101,27 @@ class Cluster:
             error.add_note(f"The run is kept: cd {platform.quoted(str(self.directory))} && votesync verify")
 
     def up(self) -> Said:
-        """Start it, or whatever of it is down, and wait until it is ready."""
+        """Start the cluster, or the parts of it that are down, and wait until it is ready."""
         is_new = self._guard is None
         self.directory.mkdir(parents=True, exist_ok=True)
         self._guard = self._guard or self._guarded()
         try:
             started: Said = self._call(up, self._options)
         except BaseException:
-            if is_new:  # the verb has rolled back
+            if is_new:  # `up` has rolled its changes back
                 self._clean()
                 self._release()
             raise
         return started
 
     def close(self, *, keep: bool | None = None) -> None:
-        """Remove the cluster. With `keep`, its run is recorded (`votesync runs`); without, a temporary directory goes too.
+        """Remove the cluster.
 
-        By default, it is kept in a directory that was given.
+        With `keep`, the run is recorded (`votesync runs`). Without it, a temporary directory is removed too. The
+        default is to keep the run if a directory was given.
         """
-        keep = not self._is_temporary if keep is None else keep
+        if keep is None:
+            keep = not self._is_temporary
         self._call(down, keep=keep)
         if not keep:
             self._clean()
@@ -125,9 +130,9 @@ class Cluster:
     # --- messages ---
 
     def send(self, text: str, node: Node | None = None, *, failover: bool = True, timeout: float = 30.0) -> Mapping[str, Any]:
-        """Append a line, through this node if one is named; returns the acknowledgement: `session`, `seq`, `round`, `offset`.
+        """Append a line, through `node` if given. Return the acknowledgement: `session`, `seq`, `round`, `offset`.
 
-        Raises: CommandFailed where there is none within `timeout` seconds.
+        Raises: CommandFailed if there is none within `timeout` seconds.
         """
         name = None if node is None else str(node)
         (answer,) = self._call(send, [text], node=name, failover=failover, timeout=timeout)
@@ -146,49 +151,60 @@ class Cluster:
         text: str = "{seq}",
         timeout: float = 60.0,
     ) -> Load:
-        """Clients for a `with` block. Each sends `messages`, or without end while the block runs (None).
+        """Return clients for a `with` block. Each sends `messages` messages, or with None until the block ends.
 
-        `rate` is messages per second and client (0: no limit), `in_flight` how many may be unacknowledged. Each client begins
-        at a node of its own and fails over to the others. `timeout`: seconds for the last acknowledgements after the block.
+        `rate` is in messages per second and client (0: no limit), and `in_flight` is how many may be
+        unacknowledged. Each client starts at a different node and fails over to the others. `timeout` is how many
+        seconds to wait for the last acknowledgements after the block.
         """
         project = read_project(self._common)
         peers = self.peers
-        sent: dict[str, Any] = {"messages": messages, "rate": rate, "in_flight": in_flight, "text": text}
-        sent |= {"shared_dir": str(project.shared_dir), "cluster": project.cluster}
-        taken = {client.id for load in self._loads if not load.is_over for client in load.clients}
-        free = islice((number for number in count() if number not in taken), clients)
-        load = Load([LoadConfig(number, own_first(number, peers), str(number), **sent) for number in free], timeout)
+        settings: dict[str, Any] = {
+            "messages": messages,
+            "rate": rate,
+            "in_flight": in_flight,
+            "text": text,
+            "shared_dir": str(project.shared_dir),
+            "cluster": project.cluster,
+        }
+        used_ids: set[int] = set()
+        for earlier in self._loads:
+            if not earlier.is_over:
+                used_ids.update(client.id for client in earlier.clients)
+        free_ids = islice((number for number in count() if number not in used_ids), clients)
+        configs = [LoadConfig(number, own_first(number, peers), str(number), **settings) for number in free_ids]
+        load = Load(configs, timeout)
         self._loads.append(load)
         return load
 
-    # --- trouble ---
+    # --- faults ---
 
     def kill(self, *which: Node) -> list[int]:
-        """Kill nodes with SIGKILL. Returns their ids, as the methods below do."""
-        return self._act("kill", which)
+        """Kill nodes with SIGKILL. Return their ids, as the methods below do."""
+        return self._apply_action("kill", which)
 
     def stop(self, *which: Node) -> list[int]:
         """Stop nodes with SIGTERM."""
-        return self._act("stop", which)
+        return self._apply_action("stop", which)
 
     def start(self, *which: Node) -> list[int]:
         """Start nodes that were stopped or killed."""
-        return self._act("start", which)
+        return self._apply_action("start", which)
 
     def restart(self, *which: Node) -> list[int]:
         """Stop nodes and start them again."""
-        return self._act("restart", which)
+        return self._apply_action("restart", which)
 
     def pause(self, *which: Node) -> list[int]:
         """Suspend nodes."""
-        return self._act("pause", which)
+        return self._apply_action("pause", which)
 
     def unpause(self, *which: Node) -> list[int]:
         """Resume paused nodes."""
-        return self._act("unpause", which)
+        return self._apply_action("unpause", which)
 
     def fault(self, words: str, *, seconds: float | None = None, seed: int | None = None) -> FaultDone:
-        """Inject a fault in the words of `votesync fault`: `partition 0,1/2,3,4`, `delay leader 80ms`, `drop 10%`.
+        """Inject a fault in the syntax of `votesync fault`: `partition 0,1/2,3,4`, `delay leader 80ms`, `drop 10%`.
 
         It is healed after `seconds`; `seed` repeats the same random choices.
         """
@@ -200,7 +216,7 @@ class Cluster:
         done: FaultDone = self._call(heal_faults, kinds)
         return done
 
-    # --- looking ---
+    # --- inspection ---
 
     @property
     def addresses(self) -> dict[int, str]:
@@ -209,16 +225,16 @@ class Cluster:
 
     @property
     def peers(self) -> dict[int, Address]:
-        """The same, for votesync's own clients."""
+        """Like `addresses`, but as `Address` objects for votesync's own clients."""
         return parse_peers("NODES", ",".join(f"{node}={address}" for node, address in self.addresses.items()))
 
     def ps(self) -> list[Mapping[str, Any]]:
-        """The services: their `role`, `id`, `state`, `client_address`, `pid`, …"""
+        """Return the services: their `role`, `id`, `state`, `client_address`, `pid`, …"""
         return list(self._call(ps).rows)
 
     @property
     def output(self) -> Path:
-        """The shared file; if each node has a copy of it, the furthest one now."""
+        """The shared file; if each node has a copy of it, the most complete one."""
         return read_project(self._common).output
 
     @property
@@ -227,12 +243,12 @@ class Cluster:
         return read_project(self._common).shared_dir / HISTORY
 
     def status(self) -> list[Mapping[str, Any]]:
-        """What each node reports: its `role`, `term`, `leader`, `decided` rounds, …"""
+        """Return what each node reports: its `role`, `term`, `leader`, `decided` rounds, …"""
         return list(self._call(status).rows)
 
     def tail(self, last: int = 20) -> str:
-        """The votes on the last rounds, as `votesync tail` prints them on this terminal."""
-        with contextlib.redirect_stdout(_Terminal()) as printed:
+        """Return the votes on the last rounds, as `votesync tail` prints them on this terminal."""
+        with contextlib.redirect_stdout(_TerminalBuffer()) as printed:
             self._call(tail, follow=False, last=str(last))
         return printed.getvalue()
 
@@ -241,28 +257,33 @@ class Cluster:
         report: Report = self._call(verify)
         return report
 
-    # --- the verbs ---
+    # --- running commands ---
 
-    def _call(self, verb: Callable[..., Any], *words: Any, **options: Any) -> Any:
-        """What a verb of the command line returns; a list where it gives its results as they come."""
+    def _call(self, command: Callable[..., Any], *args: Any, **options: Any) -> Any:
+        """Call a command's function and return its result. An iterator of results becomes a list."""
         try:
             with redirect_progress(PROGRESS.info):
-                outcome = verb(self._common, *words, **options)
+                outcome = command(self._common, *args, **options)
                 return list(outcome) if isinstance(outcome, Iterator) else outcome
         except VotesyncError as error:
             error.add_note(error.hint)
-            raise error.with_traceback(None) from None  # what went wrong is said; where in a verb tells nobody more
+            raise error.with_traceback(None) from None  # the message says it all; hide our frames
 
-    def _act(self, verb: str, which: Iterable[Node]) -> list[int]:
-        return [int(result.facts["id"]) for result in self._call(act_on, verb, [str(node) for node in which])]
+    def _apply_action(self, command: str, which: Iterable[Node]) -> list[int]:
+        return [int(result.facts["id"]) for result in self._call(act_on, command, [str(node) for node in which])]
 
     def _guarded(self) -> subprocess.Popen[bytes]:
-        """A process that removes the cluster if this one dies before it does so: then its input ends without a line."""
-        read = "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"
-        guard = ["/bin/sh", "-c", 'read -r _ || exec "$@"', "votesync"] if platform.IS_POSIX else [sys.executable, "-c", read]
-        words = [sys.executable, "-P", "-m", "votesync_cli", f"--file={self._common.file}", f"--engine={self._common.engine}"]
+        """Start a process that removes the cluster if this process dies without doing so.
+
+        The guard reads one line from a pipe. If the pipe closes before a line arrives, it runs `votesync down`.
+        """
+        if platform.IS_POSIX:
+            guard = ["/bin/sh", "-c", 'read -r _ || exec "$@"', "votesync"]
+        else:
+            guard = [sys.executable, "-c", "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"]
+        options = [f"--file={self._common.file}", f"--engine={self._common.engine}"]
         return subprocess.Popen(
-            [*guard, *words, "down"],
+            [*guard, sys.executable, "-P", "-m", "votesync_cli", *options, "down"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -271,6 +292,7 @@ class Cluster:
         )
 
     def _release(self) -> None:
+        """Let the guard process exit without removing anything."""
         if self._guard is not None:
             self._guard.communicate(b"\n")
             self._guard = None

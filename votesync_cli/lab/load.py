@@ -17,14 +17,14 @@ from votesync_cli.result import plural
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
 
-_POLL = 0.005  # seconds between two looks at the number of acknowledgements
-_GRACE = 10.0  # seconds for clients that are stopped
+_POLL_SECONDS = 0.005  # how often to check the number of acknowledgements
+_STOP_TIMEOUT = 10.0  # seconds
 
 
 class Load:
-    """Clients that send while the block runs. At its end, they wait for their last acknowledgements.
+    """Clients that send while the `with` block runs. At its end, they wait for their last acknowledgements.
 
-    `timeout` is how many seconds that may take. After an exception in the block, nothing is waited for.
+    `timeout` is how many seconds that may take. If the block raises an exception, they stop without waiting.
     """
 
     def __init__(self, clients: Sequence[LoadConfig], timeout: float) -> None:
@@ -34,7 +34,8 @@ class Load:
         self._latencies = [Latencies() for _ in clients]
         self._errors: list[BaseException] = []
         self._loop = asyncio.new_event_loop()
-        self._enough, self._stop = asyncio.Event(), asyncio.Event()
+        self._stop_sending = asyncio.Event()  # send no new messages, but wait for acknowledgements
+        self._stop = asyncio.Event()
         self._thread = threading.Thread(target=self._run, name="votesync load", daemon=True)
 
     def __enter__(self) -> Load:
@@ -46,12 +47,12 @@ class Load:
             if kind is None:
                 self.finish()
         finally:
-            self._end(self._stop, _GRACE)
+            self._signal_and_join(self._stop, _STOP_TIMEOUT)
             self.is_over = True
 
     @property
     def acked(self) -> int:
-        """How many messages are acknowledged by now."""
+        """The number of messages acknowledged so far."""
         return sum(latencies.times.total for latencies in self._latencies)
 
     def wait(self, messages: int, timeout: float = 30.0) -> None:
@@ -59,18 +60,18 @@ class Load:
 
         Raises: TimedOut after `timeout` seconds.
         """
-        enough = self.acked + messages
-        if not wait_until(lambda: self.acked >= enough, timeout, _POLL):
-            missing = plural(enough - self.acked, "message")
+        target = self.acked + messages
+        if not wait_until(lambda: self.acked >= target, timeout, _POLL_SECONDS):
+            missing = plural(target - self.acked, "message")
             raise TimedOut(f"Timed out waiting for the acknowledgements of {missing}.", "See `status()`.")
 
     def finish(self) -> None:
-        """Wait until everything is acknowledged; clients without a number of messages send no further ones.
+        """Wait until everything is acknowledged. Clients without a message limit stop sending first.
 
-        Raises: TimedOut where acknowledgements are missing, CommandFailed where a node refuses a message for ever.
+        Raises: TimedOut if acknowledgements are missing; CommandFailed if a node permanently refuses a message.
         """
         is_endless = any(client.messages is None for client in self.clients)
-        if not self._end(self._enough if is_endless else None, self._timeout):
+        if not self._signal_and_join(self._stop_sending if is_endless else None, self._timeout):
             raise TimedOut(
                 f"Timed out waiting for the acknowledgements of {plural(len(self.clients), 'client')} ({self.acked} came).",
                 "Start the nodes and heal the links before the load ends, or allow more time with timeout=SECONDS.",
@@ -78,12 +79,12 @@ class Load:
         for error in self._errors:
             raise CommandFailed(f"A client failed: {error}.", "See the histories next to output.txt.") from error
 
-    def _end(self, event: asyncio.Event | None, limit: float) -> bool:
-        """Set an event and wait until all clients have ended; False where that takes more than `limit` seconds."""
+    def _signal_and_join(self, event: asyncio.Event | None, timeout: float) -> bool:
+        """Set an event and wait until all clients have ended. Return False if that takes more than `timeout` seconds."""
         if event is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed: they have ended
                 self._loop.call_soon_threadsafe(event.set)
-        self._thread.join(limit)
+        self._thread.join(timeout)
         return not self._thread.is_alive()
 
     def _run(self) -> None:
@@ -92,7 +93,7 @@ class Load:
 
     async def _send(self) -> None:
         batches = (
-            run_batch(client, self._stop, lambda _: None, enough=self._enough, latencies=latencies)
+            run_batch(client, self._stop, lambda _: None, enough=self._stop_sending, latencies=latencies)
             for client, latencies in zip(self.clients, self._latencies, strict=True)
         )
         outcomes = await asyncio.gather(*batches, return_exceptions=True)

@@ -5,7 +5,7 @@
             votesync.kill("leader")
 
 A test fails if the shared file breaks a rule, whatever else it checks. pytest's report of a failure has the counterexample, the
-last votes and the place of the recorded run.
+last votes and the location of the recorded run.
 
 pytest imports this module whenever it starts, so everything else is imported when a test needs it. For the same
 reason it uses nothing that old versions of pytest lack.
@@ -14,7 +14,7 @@ reason it uses nothing that old versions of pytest lack.
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 
 MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
 votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
-LAST_ROUNDS = 10  # that a report of a failure shows
+LAST_ROUNDS = 10  # shown in the report of a failed test
 # Attributes of a test item. pytest has a stash for that, but only since version 7.
 _CLUSTER = "_votesync_cluster"
 _FAILED = "_votesync_failed"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add `--votesync-node`, so that the same tests can judge many nodes."""
+    """Add `--votesync-node`, so that the same tests can run against different nodes."""
     group = parser.getgroup("votesync")
     group.addoption("--votesync-node", metavar="COMMAND", help='test clusters of this node: "python my_node.py"')
 
@@ -44,8 +44,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
 
 
-def _options(item: pytest.Item) -> dict[str, Any]:
-    """The arguments of all markers of a test; its own ones win over those of its class and its module."""
+def _marker_options(item: pytest.Item) -> dict[str, Any]:
+    """Return the arguments of a test's markers. Its own override those of its class and its module."""
     options: dict[str, Any] = {"node": item.config.getoption("--votesync-node")}
     for marker in reversed(list(item.iter_markers("votesync"))):
         options |= marker.kwargs
@@ -57,9 +57,9 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
     """A fresh cluster, removed after the test. `@pytest.mark.votesync(nodes=3)` sets its options."""
     from votesync_cli.lab.cluster import Cluster
 
-    options = _options(request.node)
+    options = _marker_options(request.node)
     options.pop("verify", None)
-    directory = Path(tempfile.mkdtemp(prefix="votesync-", dir=tmp_path))  # a name of its own: containers share theirs
+    directory = Path(tempfile.mkdtemp(prefix="votesync-", dir=tmp_path))  # unique, since containers are named after it
     cluster = Cluster(directory=directory, **options)
     cluster.up()
     setattr(request.node, _CLUSTER, cluster)
@@ -72,7 +72,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     """After a test that passes: fail it if the shared file breaks a rule."""
     outcome: Any = yield
     cluster = getattr(pyfuncitem, _CLUSTER, None)
-    if cluster is None or outcome.excinfo is not None or not _options(pyfuncitem).get("verify", True):
+    if cluster is None or outcome.excinfo is not None or not _marker_options(pyfuncitem).get("verify", True):
         return
     from votesync_cli.errors import Inconclusive, VotesyncError
 
@@ -98,27 +98,31 @@ def _fail(outcome: Any, error: BaseException) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
-    """Add to the report of a failure what the cluster can tell about it."""
+    """Add the cluster's verdict and last votes to the report of a failed test."""
     outcome: Any = yield
     report = outcome.get_result()
     cluster = getattr(item, _CLUSTER, None)
     if report.failed and report.when == "call" and cluster is not None:
         setattr(item, _FAILED, True)
-        report.sections += _evidence(cluster)
+        report.sections += _failure_sections(cluster)
 
 
-def _evidence(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """Sections of pytest's report: title and text."""
+def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
+    """Yield the title and the text of each section for pytest's report."""
     from votesync_cli.errors import VotesyncError
     from votesync_cli.views.page import text
 
-    def verdict() -> str:
+    def render_verdict() -> str:
         report = cluster.verify()
         return text([*report.counterexamples(votes=False), report.sentence])
 
-    for title, tell in ("verify", verdict), (f"tail -n {LAST_ROUNDS}", lambda: cluster.tail(LAST_ROUNDS)):
+    sections: dict[str, Callable[[], str]] = {
+        "verify": render_verdict,
+        f"tail -n {LAST_ROUNDS}": lambda: cluster.tail(LAST_ROUNDS),
+    }
+    for title, render in sections.items():
         try:
-            excerpt = tell()
+            excerpt = render()
         except VotesyncError as error:
             excerpt = f"{error.message} {error.hint}"
         if excerpt.strip():

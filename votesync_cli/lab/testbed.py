@@ -1,4 +1,4 @@
-"""Where `grade` and `compare` run their clusters: as local processes, or in containers where that is not possible."""
+"""The temporary clusters of `grade` and `compare`: local processes, or containers if that is not possible."""
 
 from __future__ import annotations
 
@@ -16,8 +16,15 @@ from votesync_cli.lab.cluster import Cluster
 from votesync_cli.project.spec import LINKS, LOOPBACK, node_service
 
 
+def _find_free_ports(count: int) -> int:
+    """Return the first of `count` consecutive free ports."""
+    candidates = range(20_000, 32_000, 100)
+    shuffled = random.sample(candidates, len(candidates))  # so that clusters that start at the same time do not collide
+    return next(port for port in shuffled if all(map(is_free, range(port, port + count))))
+
+
 class TemporaryCluster(Cluster):
-    """A cluster whose nodes this process can reach, at addresses that outlast a restart."""
+    """A cluster whose nodes this process can reach, at addresses that stay the same after a restart."""
 
     def __init__(self, nodes: int, command: str | None, engine: str | None) -> None:
         self.is_local = platform.IS_POSIX and engine != "docker"
@@ -25,10 +32,11 @@ class TemporaryCluster(Cluster):
         if self.is_local:
             super().__init__(nodes, command)
             return
-        ports = range(20_000, 32_000, 100)  # tried in random order, since clusters start side by side
-        first = next(port for port in random.sample(ports, len(ports)) if all(map(is_free, range(port, port + nodes))))
-        self._published = {node: Address(LOOPBACK, first + node) for node in range(nodes)}
-        super().__init__(nodes, command and command.replace(os.sep, "/"), engine="docker", publish=first)
+        first_port = _find_free_ports(nodes)
+        self._published = {node: Address(LOOPBACK, first_port + node) for node in range(nodes)}
+        if command:
+            command = command.replace(os.sep, "/")
+        super().__init__(nodes, command, engine="docker", publish=first_port)
 
     @property
     def peers(self) -> dict[int, Address]:
@@ -36,7 +44,7 @@ class TemporaryCluster(Cluster):
         return self._published or super().peers
 
     def launch(self) -> None:
-        """Start nodes of your own without waiting for them or sending them anything. Their logs stay if they exit.
+        """Start custom nodes without waiting for them or sending them anything. Their logs stay if they exit.
 
         Raises: VotesyncError.
         """

@@ -113,7 +113,7 @@ def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path):
             file.write(b"somebody else was here")
         stderr = process.stderr.read()
         assert process.wait(LIMIT) == 1
-    assert "The demo cannot go on: `votesync verify` ended with exit code 1." in stderr
+    assert "The demo cannot continue: `votesync verify` ended with exit code 1." in stderr
     assert cluster.processes() == []
 
 

@@ -89,9 +89,8 @@ def _told(step, shown, *, takes_seats):
     command = step.command + (f" | grep {step.only}" if step.only else "")
     commands = "".join(f"{line}\n" for line in ("seats" if takes_seats else "", command, step.afterwards) if line)
     seen = shown.get(commands, "")
-    return (
-        f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n\n```text\n{seen}```\n\n{textwrap.fill(f'Look: {look}', 140)}\n"
-    )
+    expectation = textwrap.fill(f"Expect: {look}", 140)
+    return f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n\n```text\n{seen}```\n\n{expectation}\n"
 
 
 def replay(file, directory, before=lambda text: None):

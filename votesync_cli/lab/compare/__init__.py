@@ -1,1 +1,1 @@
-"""`votesync compare`: what an entry costs on different nodes, and what they survive."""
+"""`votesync compare`: what an entry costs with different node implementations, and which faults they survive."""

@@ -1,4 +1,4 @@
-"""Reads who takes part: votesync's own node, and programs, with what their docstrings say about the cost of an entry."""
+"""Lists the nodes to compare: votesync's own and the user's, with the cost per entry that their docstrings state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _THEORY = re.compile(r"^Messages for an entry: ([^,.;\n]+)", re.MULTILINE)
 
 
 def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
-    """votesync's own node, then these programs. A Python file stands for the command that runs it."""
+    """Return votesync's own node, followed by these programs. A Python file stands for the command that runs it."""
     by_name = {OWN.name: OWN}
     for node in nodes:
         is_file = node.endswith(".py") and Path(node).is_file()
@@ -30,7 +30,7 @@ def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
 
 
 def theory(program: Path) -> str:
-    """How many messages an entry takes according to the docstring of a Python file; empty if it does not say."""
+    """Return the messages per entry that a Python file's docstring states, or "" if it does not say."""
     try:
         docstring = ast.get_docstring(ast.parse(program.read_bytes()))
     except (OSError, SyntaxError, ValueError):

@@ -13,37 +13,47 @@ from votesync_cli.runs.case import Case, Overrides
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
 
-WRITTEN_WITHIN = 10.0  # seconds for entries that were acknowledged to be written: some nodes answer too early
+WRITE_TIMEOUT = 10.0  # seconds to wait for acknowledged entries, since some nodes answer before they write
 
 
 def measure(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
-    """What an entry costs while a client at each node sends `messages`, one at a time.
+    """Measure the cost of an entry while one client per node sends `messages` messages, one at a time.
 
     Raises: TimedOut if they are not all acknowledged.
     """
     with TemporaryCluster(nodes, contender.node, engine) as cluster:
-        before = _sent(cluster)
+        before = _count_peer_messages(cluster)
         with cluster.load(nodes, messages) as load:
             pass
-        wait_until(lambda: _written(cluster) >= load.acked, WRITTEN_WITHIN, 0.05)
-        sent = _sent(cluster) - before
+        wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
+        sent = _count_peer_messages(cluster) - before
         case = Case.named("compare", cluster.output, Overrides(history=cluster.history))
         evidence = case.evidence()
         histories = evidence.histories or Histories()
-        people = clients(histories, None)
-        reader = OrderReader(histories, people.sends)
+        client_stats = clients(histories, None)
+        reader = OrderReader(histories, client_stats.sends)
         check(case.file, evidence, observers=[reader.feed])
-    order, acked = reader.result(), len(people.waits)
-    even = evenness([row.mean for row in people.rows if row.mean is not None])
-    each = sent / acked if order.messages >= acked else None  # nobody knows what the missing ones would have cost
-    return Cost(acked, each, spread(people.waits), even, order.overtaken / max(1, order.messages))
+    order = reader.result()
+    acked = len(client_stats.waits)
+    messages_per_entry = None  # unknown if acknowledged entries are missing from the file
+    if order.messages >= acked:
+        messages_per_entry = sent / acked
+    return Cost(
+        entries=acked,
+        each=messages_per_entry,
+        wait=spread(client_stats.waits),
+        even=evenness([row.mean for row in client_stats.rows if row.mean is not None]),
+        overtaken=order.overtaken / max(1, order.messages),
+    )
 
 
-def _sent(cluster: Cluster) -> int:
-    """How many messages the nodes have sent each other."""
+def _count_peer_messages(cluster: Cluster) -> int:
+    """Return how many messages the nodes have sent each other."""
     return sum(int(node["sent"]) for node in cluster.status())
 
 
-def _written(cluster: Cluster) -> int:
-    """The number of entries in the shared file."""
-    return cluster.output.read_bytes().count(BODY_START) if cluster.output.exists() else 0
+def _count_entries(cluster: Cluster) -> int:
+    """Return the number of entries in the shared file."""
+    if not cluster.output.exists():
+        return 0
+    return cluster.output.read_bytes().count(BODY_START)

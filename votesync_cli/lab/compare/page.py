@@ -1,4 +1,4 @@
-"""A comparison as a single HTML page without scripts or external resources. Pure."""
+"""Renders a comparison as a single HTML page without scripts or external resources. No I/O."""
 
 from __future__ import annotations
 
@@ -21,25 +21,27 @@ def html(result: Comparison, template: str, style: str) -> str:
 
 
 def plots(result: Comparison) -> list[Plot]:
-    """Messages for an entry, and waits, each for wide and for narrow pages."""
-    left = round(16 + LETTER * max(len(column.contender.name) for column in result.columns))
-    counted = [(column.contender.name, column.cost.each) for column in result.columns if column.cost.each is not None]
-    waited = [(column.contender.name, column.cost.wait) for column in result.columns if column.cost.wait is not None]
+    """Return the plots of messages per entry and of waiting times, each in a wide and a narrow version."""
+    left_margin = round(16 + LETTER * max(len(column.contender.name) for column in result.columns))
+    message_counts = [(column.contender.name, column.cost.each) for column in result.columns if column.cost.each is not None]
+    wait_times = [(column.contender.name, column.cost.wait) for column in result.columns if column.cost.wait is not None]
 
-    def messages(width: int) -> Chart:
-        x = linear(max(each for _, each in counted), (width - left) // 60)
-        chart = by_row([name for name, _ in counted], width, x, "messages between the nodes", left)
-        for row, (name, each) in enumerate(counted):
-            chart.bar("rate", 0, each, f"{name}: {each:.1f}", row)
+    def draw_messages(width: int) -> Chart:
+        x = linear(max(cost for _, cost in message_counts), (width - left_margin) // 60)
+        chart = by_row([name for name, _ in message_counts], width, x, "messages between the nodes", left_margin)
+        for row, (name, cost) in enumerate(message_counts):
+            chart.bar("rate", 0, cost, f"{name}: {cost:.1f}", row)
         return chart
 
-    def plot(title: str, parts: Iterable[str], draw: Callable[[int], Chart]) -> list[Plot]:
+    def make_plot(title: str, parts: Iterable[str], draw: Callable[[int], Chart]) -> list[Plot]:
         alt = "; ".join(parts)
-        return [Plot(title, alt, *(draw(width).svg(title, alt) for width in (WIDE, NARROW)))] if alt else []
+        if not alt:  # nothing to draw
+            return []
+        return [Plot(title, alt, draw(WIDE).svg(title, alt), draw(NARROW).svg(title, alt))]
 
-    costs = (f"{name} {each:.1f}" for name, each in counted)
-    spans = (f"{name}: half wait up to {wait.p50} µs, all up to {wait.most} µs" for name, wait in waited)
+    cost_texts = (f"{name} {cost:.1f}" for name, cost in message_counts)
+    wait_texts = (f"{name}: half wait up to {wait.p50} µs, all up to {wait.most} µs" for name, wait in wait_times)
     return [
-        *plot("Messages for an entry", costs, messages),
-        *plot("How long clients wait", spans, lambda width: waits(waited, width, left)),
+        *make_plot("Messages per entry", cost_texts, draw_messages),
+        *make_plot("How long clients wait", wait_texts, lambda width: waits(wait_times, width, left_margin)),
     ]

@@ -1,4 +1,4 @@
-"""The result of a comparison: one table with a column for each node. Pure."""
+"""The result of a comparison: one table with a column for each node. No I/O."""
 
 from __future__ import annotations
 
@@ -15,11 +15,15 @@ from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.result import Part, Table
 from votesync_cli.votes.text import duration
 
-_LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by standing still
+_LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by making no progress
 
 
 class Contender(NamedTuple):
-    """`node` is the command that runs a program, None for votesync's own node. `theory`: messages for an entry, as it says."""
+    """A node implementation to compare.
+
+    `node` is the command that runs it, or None for votesync's own node. `theory` is the number of messages per
+    entry that its docstring states.
+    """
 
     name: str
     node: str | None
@@ -27,11 +31,12 @@ class Contender(NamedTuple):
 
 
 class Cost(NamedTuple):
-    """What `entries` cost the clients and the nodes.
+    """What `entries` entries cost the clients and the nodes.
 
-    `each` is the number of messages between the nodes for an entry, None if some entries were never written. `wait` has
-    microseconds from the first attempt to the acknowledgement. `even` is Jain's index of the clients' mean waits: 1 if all wait
-    equally long. `overtaken` is the share of entries that come after another client's entry which was sent later.
+    `messages_per_entry` counts messages between the nodes; it is None if some entries were never written. `wait`
+    has microseconds from the first attempt to the acknowledgement. `evenness` is Jain's index of the clients' mean
+    waits: 1 if all wait equally long. `overtaken` is the share of entries that come after another client's entry
+    which was sent later.
     """
 
     entries: int
@@ -43,7 +48,7 @@ class Cost(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ContenderResult:
-    """One node. `played` has a run of each scenario; one without findings could not be played."""
+    """The result for one node. `played` has one run of each scenario; a run without findings could not be played."""
 
     contender: Contender
     cost: Cost
@@ -52,7 +57,7 @@ class ContenderResult:
     @property
     def card(self) -> Card:
         """The score card of `votesync grade` for these runs."""
-        return Card(Setup(self.contender.node), tuple(one for one in self.played if one.findings))
+        return Card(Setup(self.contender.node), tuple(run for run in self.played if run.findings))
 
     @property
     def kept(self) -> str:
@@ -61,10 +66,16 @@ class ContenderResult:
         return f"{grades.count(Grade.KEPT)} of {len(grades) - grades.count(Grade.UNTRIED)}"
 
     def to_json(self) -> dict[str, Any]:
-        """For `--json`. Durations are in microseconds."""
-        cost = self.cost._asdict() | {"wait": self.cost.wait._asdict() if self.cost.wait else None}
+        """Return its row of `--json`. Durations are in microseconds."""
+        cost = {
+            "entries": self.cost.entries,
+            "each": self.cost.each,
+            "wait": self.cost.wait._asdict() if self.cost.wait else None,
+            "even": self.cost.even,
+            "overtaken": self.cost.overtaken,
+        }
         promises = {row.promise: row.grade.word for row in self.card.rows}
-        scenarios = {one.scenario: fate(one).lower() for one in self.played}
+        scenarios = {run.scenario: fate(run).lower() for run in self.played}
         return {
             "node": self.contender.name,
             "command": self.contender.node,
@@ -76,36 +87,38 @@ class ContenderResult:
 
 
 def fate(played: Played) -> str:
-    """What became of a node in a scenario, in a word. To break a promise about the file is worse than to stand still."""
+    """Return the outcome of a scenario in one word. A wrong file is worse than a lack of progress."""
     if not played.findings:
         return "-"
-    return "BREAKS" if played.broken.keys() - _LIVENESS else "stops" if played.broken else "survives"
+    if played.broken.keys() - _LIVENESS:
+        return "BREAKS"
+    return "stops" if played.broken else "survives"
 
 
 _ROWS: Sequence[tuple[str, Callable[[ContenderResult], str]]] = (
-    ("messages per entry", lambda one: "" if one.cost.each is None else f"{one.cost.each:.1f}"),
-    ("in theory", lambda one: one.contender.theory),
-    ("median wait", lambda one: duration(one.cost.wait.p50) if one.cost.wait else ""),
-    ("longest wait", lambda one: duration(one.cost.wait.most) if one.cost.wait else ""),
-    ("evenness of waits", lambda one: "" if one.cost.even is None else f"{one.cost.even:.2f}"),
-    ("overtaken", lambda one: "" if one.cost.overtaken is None else f"{one.cost.overtaken:.0%}"),
-    ("promises kept", lambda one: one.kept),
+    ("messages per entry", lambda result: "" if result.cost.each is None else f"{result.cost.each:.1f}"),
+    ("in theory", lambda result: result.contender.theory),
+    ("median wait", lambda result: duration(result.cost.wait.p50) if result.cost.wait else ""),
+    ("longest wait", lambda result: duration(result.cost.wait.most) if result.cost.wait else ""),
+    ("evenness of waits", lambda result: "" if result.cost.even is None else f"{result.cost.even:.2f}"),
+    ("overtaken", lambda result: "" if result.cost.overtaken is None else f"{result.cost.overtaken:.0%}"),
+    ("promises kept", lambda result: result.kept),
 )
 
 MEANING = (
-    "survives: all promises are kept. stops: messages are not answered. BREAKS: the file is wrong, although clients were told "
-    "that all is well."
+    "survives: all promises are kept. stops: messages are not answered. BREAKS: the file is wrong, although clients got "
+    "acknowledgements."
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """All nodes, after the same load and the same scenarios."""
+    """The results of all nodes under the same load and in the same scenarios."""
 
     nodes: int
     messages: int
     columns: tuple[ContenderResult, ...]
-    exit_code: int = 0  # the nodes were compared; what became of them is the result
+    exit_code: int = 0  # the comparison succeeded, however the nodes did
 
     @property
     def load(self) -> str:
@@ -122,26 +135,29 @@ class Comparison:
 
     @property
     def scenarios(self) -> tuple[str, ...]:
-        """What happens in each."""
-        return tuple(f"{one.scenario}: {SCENARIOS[one.scenario].summary}" for one in self.columns[0].played)
+        """A line that describes each scenario."""
+        return tuple(f"{run.scenario}: {SCENARIOS[run.scenario].summary}" for run in self.columns[0].played)
 
     @property
     def broken(self) -> tuple[str, ...]:
         """For each node that breaks a promise about the file, the first case, and the command that repeats it."""
-        return tuple(filter(None, map(_first, self.columns)))
+        return tuple(filter(None, map(_describe_first_violation, self.columns)))
 
     @property
     def page(self) -> tuple[Part, ...]:
-        """The load, the table, what its words mean, and how promises were broken."""
-        return (self.load, "", self.table, "", *self.scenarios, "", MEANING, *(["", *self.broken] if self.broken else []))
+        """The load, the table, its legend, and how promises were broken."""
+        parts: list[Part] = [self.load, "", self.table, "", *self.scenarios, "", MEANING]
+        if self.broken:
+            parts += ["", *self.broken]
+        return tuple(parts)
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object for each node."""
+        """Yield one object for each node."""
         for column in self.columns:
             yield {"nodes": self.nodes, "messages": self.messages, **column.to_json()}
 
 
-def _first(column: ContenderResult) -> str:
+def _describe_first_violation(column: ContenderResult) -> str:
     for played in column.played:
         for promise, story in played.broken.items():
             if promise not in _LIVENESS:

@@ -1,4 +1,4 @@
-"""`votesync compare`: several programs as nodes, under the same load and in the same scenarios."""
+"""`votesync compare`: run several node implementations under the same load and in the same scenarios."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ from votesync_cli.lab.grade.setup import Setup
 from votesync_cli.progress import say
 from votesync_cli.project.compose_file import template_file
 
-_AT_ONCE = 6  # clusters
-USUAL_SCENARIOS = ("all-at-once", "equal-times", "dead-node", "frozen-node", "restart", "minority-cut", "loss", "duplicates")
+_PARALLEL_CLUSTERS = 6
+DEFAULT_SCENARIOS = ("all-at-once", "equal-times", "dead-node", "frozen-node", "restart", "minority-cut", "loss", "duplicates")
 
 ProgramsArgument = Annotated[
     list[str],
@@ -35,10 +35,8 @@ ProgramsArgument = Annotated[
         metavar="NODE...", help='Python files, or commands that start a node: "python my_node.py".', show_default=False
     ),
 ]
-CountOption = Annotated[int, typer.Option("--nodes", metavar="N", help="Number of nodes of each cluster.")]
-LoadOption = Annotated[
-    int, typer.Option("--messages", metavar="N", help="Messages of each client while the costs are measured.")
-]
+NodesOption = Annotated[int, typer.Option("--nodes", metavar="N", help="Number of nodes of each cluster.")]
+MessagesOption = Annotated[int, typer.Option("--messages", metavar="N", help="Messages per client for measuring the costs.")]
 ScenarioOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -48,18 +46,18 @@ ScenarioOption = Annotated[
         autocompletion=completions.listed(*SCENARIOS),
     ),
 ]
-PlotsOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
+HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
 
 
 def compare(
     common: Common,
     programs: ProgramsArgument,
-    nodes: CountOption = 5,
-    messages: LoadOption = 100,
+    nodes: NodesOption = 5,
+    messages: MessagesOption = 100,
     scenario: ScenarioOption = None,
-    html: PlotsOption = None,
+    html: HtmlOption = None,
 ) -> Comparison:
-    """Compare nodes of your own with votesync's: what an entry costs, how long clients wait, and what each node survives.
+    """Compare your own nodes with votesync's: what an entry costs, how long clients wait, and what each node survives.
 
     Every node gets the same load, and plays the same scenarios of `votesync grade`, on clusters of local processes
     (containers on Windows, or with --engine docker). With five programs, it takes about four minutes.
@@ -68,19 +66,21 @@ def compare(
       votesync compare examples/nodes/*.py
       votesync compare "python my_node.py" --html compare.html
     """
-    names = scenario or USUAL_SCENARIOS
+    names = scenario or DEFAULT_SCENARIOS
     check_known("scenario", names, SCENARIOS)
     entrants = contenders(programs)
-    costs = [_measured(one, nodes, messages, common.engine) for one in entrants]
-    result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, _played(entrants, names, common.engine))))
+    costs = [_measure_cost(contender, nodes, messages, common.engine) for contender in entrants]
+    runs = _play_all(entrants, names, common.engine)
+    result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, runs)))
     if html is not None:
-        template, style = (template_file(name).read_text(encoding="utf-8") for name in ("compare.html.j2", "report.css"))
+        template = template_file("compare.html.j2").read_text(encoding="utf-8")
+        style = template_file("report.css").read_text(encoding="utf-8")
         save_page(html, [page.html(result, template, style)])
     return result
 
 
-def _measured(contender: Contender, nodes: int, messages: int, engine: str | None) -> Cost:
-    """One program at a time, since it is timed."""
+def _measure_cost(contender: Contender, nodes: int, messages: int, engine: str | None) -> Cost:
+    """Measure one node. This is timed, so nothing else may run in parallel."""
     say(f"Measuring {contender.name}.")
     try:
         return measure(contender, nodes, messages, engine)
@@ -89,27 +89,28 @@ def _measured(contender: Contender, nodes: int, messages: int, engine: str | Non
         return Cost(0)
 
 
-def _played(entrants: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
-    """The scenarios of each program, many at once, since they mostly wait."""
+def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
+    """Yield the runs of each contender. Scenarios are played in parallel, since they mostly wait."""
     say(f"Playing {', '.join(names)}.")
-    over = threading.Event()
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
-        tasks = [[pool.submit(_play, one, name, engine, over) for name in names] for one in entrants]
+    stop = threading.Event()
+    with ThreadPoolExecutor(_PARALLEL_CLUSTERS) as pool:
+        tasks = [[pool.submit(_play, contender, name, engine, stop) for name in names] for contender in entrants]
         try:
-            yield from (tuple(task.result() for task in those) for those in tasks)
+            for contender_tasks in tasks:
+                yield tuple(task.result() for task in contender_tasks)
         finally:
-            over.set()  # after Ctrl-C, only what is being played ends in order
+            stop.set()  # after Ctrl-C, end the running scenarios cleanly and skip the rest
 
 
-def _play(contender: Contender, name: str, engine: str | None, over: threading.Event) -> Played:
-    """The first run of a scenario that breaks a promise, or the last one; without findings where this node cannot play it."""
+def _play(contender: Contender, name: str, engine: str | None, stop: threading.Event) -> Played:
+    """Return the first run of a scenario that breaks a promise, or else the last. It has no findings if none could run."""
     setup = Setup(contender.node, engine)
     played = Played(name, 1, ())
     try:
         for seed in SCENARIOS[name].seeds_for(setup):
-            if played.broken or over.is_set():
+            if played.broken or stop.is_set():
                 break
-            played = play_scenario(setup, name, seed, over)
+            played = play_scenario(setup, name, seed, stop)
     except VotesyncError as error:
         say(f"{contender.name} cannot play {name}: {error.message}")
     return played

@@ -1,1 +1,1 @@
-"""`votesync demo`: scenarios for a class, and what plays them on a cluster of their own."""
+"""`votesync demo`: scenarios for a class, and the player that runs them on a cluster of their own."""

@@ -8,10 +8,12 @@ from pathlib import Path
 
 
 def grep(option: str, pattern: str, text: str) -> list[str]:
-    """The lines that grep would print."""
-    matches = re.findall({"-o": pattern, "-c": f".*{pattern}.*", "-B": f".*\n.*{pattern}.*"}[option], text)
+    """Return the lines that grep would print."""
+    expressions = {"-o": pattern, "-c": f".*{pattern}.*", "-B": f".*\n.*{pattern}.*"}
+    matches = re.findall(expressions[option], text)
     return [str(len(matches))] if option == "-c" else matches
 
 
 if __name__ == "__main__":
-    sys.stdout.writelines(f"{line}\n" for line in grep(sys.argv[1], sys.argv[-2], Path(sys.argv[-1]).read_text("utf-8")))
+    content = Path(sys.argv[-1]).read_text("utf-8")
+    sys.stdout.writelines(f"{line}\n" for line in grep(sys.argv[1], sys.argv[-2], content))

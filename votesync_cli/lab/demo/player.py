@@ -1,4 +1,4 @@
-"""Plays scenarios on a cluster of their own: says what comes, waits for Enter, does it, and checks what has to be seen."""
+"""Plays scenarios: describes each step, waits for Enter, runs its command, and checks the output."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from votesync_cli.lab.demo.process import Command
 from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, DemoStep
 from votesync_cli.views.terminal import console, painted
 
-WIDTH = 78  # columns of the words: short lines can be read from the last row
-SEEN_WITHIN = 60.0  # seconds until what has to be seen is seen
-LINGER = 2.5  # seconds that the votes go on after that
-# What verbs advise whoever called them, and that the clients of a scenario have nothing more to send.
+WIDTH = 78  # columns of narration; short lines are easier to read on a projector
+OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output
+LINGER_SECONDS = 2.5  # how long the votes are still shown after that
+# Lines that are hidden in a demo: a command's suggestions for what to run next, and the note that the clients are done.
 HINTS = re.compile(r"(?m)^(Next:|  votesync |All \d+ clients have finished).*\n")
 
 
 class DemoPlayer:
-    """Commands run in `directory`. `pauses`: somebody presses Enter before each command.
+    """Runs the steps of scenarios in `directory`. With `pauses`, it waits for Enter before each command.
 
-    `is_up`: there is a cluster to be removed. `rows` has a row for each step, for `--json`.
+    `is_up` is true once there is a cluster to remove. `rows` has a row for each step, for `--json`.
     """
 
     def __init__(self, common: Common, directory: Path, *, pauses: bool) -> None:
@@ -40,145 +40,151 @@ class DemoPlayer:
         self._directory = directory
         self._pauses = pauses
         self._silent = common.json
-        self._paper = console(sys.stdout, color=common.color)
+        self._console = console(sys.stdout, color=common.color)
 
     def play(self, names: Sequence[str], engine: str, *, fresh: bool) -> None:
         """Play these scenarios one after the other, on one cluster.
 
-        Raises: CommandFailed and TimedOut where a step does not go as it should, Interrupted where nobody wants to go on.
+        Raises: CommandFailed or TimedOut if a step fails; Interrupted if the user ends the demo.
         """
         if self._pauses:
-            self._say("", "Press Enter to run each command. Ctrl-C ends the demo.")
+            self._print("", "Press Enter to run each command. Ctrl-C ends the demo.")
         for name in names:
             scenario = DEMOS[name]
-            self._say("", f"── {name}: {scenario.summary}", style="bold")
+            self._print("", f"── {name}: {scenario.summary}", style="bold")
             steps = scenario.all_steps(engine, fresh=fresh, is_up=self.is_up)
-            seats: dict[str, int] = {}
+            roles: dict[str, int] = {}
             for number, step in enumerate(steps, 1):
-                if self.is_up and not seats:
-                    seats = self._seats()
-                self._step(name, f"{number} of {len(steps)}", step.seated(seats))
+                if self.is_up and not roles:
+                    roles = self._find_roles()
+                self._play_step(name, f"{number} of {len(steps)}", step.seated(roles))
 
     def down(self, *, shown: bool) -> None:
-        """Remove the cluster. Neither Ctrl-C nor a terminal that is gone stops that."""
-        before = [signal.signal(number, signal.SIG_IGN) for number in platform.ENDINGS]
+        """Remove the cluster, even if the user presses Ctrl-C or closes the terminal."""
+        old_handlers = [signal.signal(number, signal.SIG_IGN) for number in platform.ENDINGS]
         line = "votesync down" if shown else "votesync down --no-keep"
         try:
             with contextlib.suppress(OSError):
-                self._say("", f"$ {line}" if shown else "Removing the cluster …")
+                self._print("", f"$ {line}" if shown else "Removing the cluster …")
             command = Command(line, self._directory).finish()
             with contextlib.suppress(OSError):
                 if shown or command.code:
                     summary = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
-                    self._say(*summary)
+                    self._print(*summary)
         finally:
-            for number, handler in zip(platform.ENDINGS, before, strict=True):
+            for number, handler in zip(platform.ENDINGS, old_handlers, strict=True):
                 signal.signal(number, handler)
 
-    def _step(self, name: str, place: str, step: DemoStep) -> None:
-        lead = " " * (len(place) + 2)
-        self._say("", *textwrap.wrap(step.words, WIDTH, initial_indent=f"{place}  ", subsequent_indent=lead))
-        look = textwrap.wrap(f"Look: {step.look}", WIDTH, initial_indent=lead, subsequent_indent=lead)
-        self._say(*look, style="event")
+    def _play_step(self, name: str, position: str, step: DemoStep) -> None:
+        indent = " " * (len(position) + 2)
+        self._print("", *textwrap.wrap(step.words, WIDTH, initial_indent=f"{position}  ", subsequent_indent=indent))
+        look = textwrap.wrap(f"Expect: {step.look}", WIDTH, initial_indent=indent, subsequent_indent=indent)
+        self._print(*look, style="event")
         if self._pauses and platform.IS_POSIX:
             import termios
 
-            termios.tcflush(sys.stdin, termios.TCIFLUSH)  # an Enter from before is not meant for this step
-        self._say("", *shown(step.command), style="good", end="")
+            termios.tcflush(sys.stdin, termios.TCIFLUSH)  # discard an Enter that was pressed earlier
+        self._print("", *shown(step.command), style="good", end="")
         self._await_enter()
-        began = time.monotonic()
-        code, output = self._run(step)
-        self._say("", *look, style="event")  # what was said before has left the screen
+        started = time.monotonic()
+        code, output = self._run_step(step)
+        self._print("", *look, style="event")  # repeated, since the first one has scrolled away
         self.rows.append(
             {
                 "scenario": name,
                 "command": step.command,
                 "exit_code": code,
                 "output": output,
-                "seconds": time.monotonic() - began,
+                "seconds": time.monotonic() - started,
             }
         )
 
-    def _run(self, step: DemoStep) -> tuple[int, str]:
-        """Run the command, with the votes beside it if they are wanted; its exit code and all that was seen."""
-        with contextlib.ExitStack() as running:
+    def _run_step(self, step: DemoStep) -> tuple[int, str]:
+        """Run a step's command, next to `tail` if the step is live. Return its exit code and all output."""
+        with contextlib.ExitStack() as stack:
             commands: list[Command] = []
 
-            def begin(line: str) -> Command:
-                commands.append(Command(line, self._directory))
-                running.callback(self._end, commands[-1])
-                return commands[-1]
+            def start_command(line: str) -> Command:
+                command = Command(line, self._directory)
+                commands.append(command)
+                stack.callback(self._stop_command, command)
+                return command
 
-            def seen() -> str:
-                return " ".join("".join(command.output for command in commands).split())  # a terminal breaks lines
+            def collected_output() -> str:
+                output = "".join(command.output for command in commands)
+                return " ".join(output.split())  # normalize whitespace, since a terminal wraps lines
 
             if step.live:
-                votes = begin("votesync tail -n 3")
-                self._relay(commands, lambda: votes.output != "" or votes.code is not None)
-            command = begin(step.command)
-            self._relay(commands, lambda: command.code is not None)
+                votes = start_command("votesync tail -n 3")
+                self._relay_output(commands, lambda: votes.output != "" or votes.code is not None)
+            command = start_command(step.command)
+            self._relay_output(commands, lambda: command.code is not None)
             if command.code != step.code:
-                raise _failed(step, command.code or 0)
-            if not self._relay(commands, lambda: re.search(step.shows, seen()), SEEN_WITHIN if step.live else 0):
-                raise CommandFailed(f"This was not seen: {step.look}", f"`{step.command}` should have shown it.")
+                raise _step_failed_error(step, command.code or 0)
+            timeout = OUTPUT_TIMEOUT if step.live else 0
+            if not self._relay_output(commands, lambda: re.search(step.shows, collected_output()), timeout):
+                raise CommandFailed(f"The expected output is missing: {step.look}", f"`{step.command}` should have shown it.")
             if step.live:
-                self._relay(commands, lambda: False, LINGER)
-            return command.code, seen()
+                self._relay_output(commands, lambda: False, LINGER_SECONDS)
+            return command.code, collected_output()
 
-    def _end(self, command: Command) -> None:
-        """End a command. One that succeeded, if only while it was interrupted, had a cluster."""
+    def _stop_command(self, command: Command) -> None:
+        """Stop a command. If it succeeded, even while being interrupted, there is a cluster to remove."""
         command.end()
-        self.is_up |= command.code == 0
+        if command.code == 0:
+            self.is_up = True
 
-    def _relay(self, commands: Sequence[Command], done: Callable[[], object], limit: float = 600.0) -> bool:
-        """Print what they say until the condition is true; False where that takes too long."""
-        for _ in ticks(limit, 0):
+    def _relay_output(self, commands: Sequence[Command], done: Callable[[], object], timeout: float = 600.0) -> bool:
+        """Print the commands' output until `done()` is true. Return False on a timeout."""
+        for _ in ticks(timeout, 0):
             for command in commands:
                 text = HINTS.sub("", command.lines(0.05).replace("\r\n", "\n"))
                 if text and not self._silent:
-                    self._paper.file.write(text)
-                    self._paper.file.flush()
+                    self._console.file.write(text)
+                    self._console.file.flush()
             if done():
                 return True
         return False
 
-    def _seats(self) -> dict[str, int]:
-        """Who leads, and the nodes after it.
+    def _find_roles(self) -> dict[str, int]:
+        """Return the node id for each role in `DEMO_ROLES`: the leader and the two nodes after it.
 
-        Raises: TimedOut where nobody does.
+        Raises: TimedOut if there is no leader.
         """
-        for _ in ticks(SEEN_WITHIN):
+        for _ in ticks(OUTPUT_TIMEOUT):
             command = Command("votesync status --json", self._directory).finish()
             rows = list(json_objects(command.output.splitlines()))
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
             if len(leaders) == 1:
-                return {seat: (leaders[0] + place) % len(rows) for place, seat in enumerate(DEMO_SEATS)}
+                return {role: (leaders[0] + offset) % len(rows) for offset, role in enumerate(DEMO_SEATS)}
         raise TimedOut("The nodes have elected no leader.", "Is this machine very busy? Try again.")
 
     def _await_enter(self) -> None:
-        """Wait until somebody presses Enter.
+        """Wait until the user presses Enter.
 
         Raises: Interrupted at the end of the input.
         """
         if not self._pauses:
-            self._say("")
+            self._print("")
         elif not sys.stdin.readline():
             raise Interrupted("The demo was ended.", "")
 
-    def _say(self, *lines: str, style: str = "", end: str = "\n") -> None:
+    def _print(self, *lines: str, style: str = "", end: str = "\n") -> None:
         if not self._silent:
-            self._paper.file.write("\n".join(painted(self._paper, line, style) if line else "" for line in lines) + end)
-            self._paper.file.flush()
+            self._console.file.write("\n".join(painted(self._console, line, style) if line else "" for line in lines) + end)
+            self._console.file.flush()
 
 
-def _failed(step: DemoStep, code: int) -> CommandFailed:
-    error = CommandFailed(f"The demo cannot go on: `{step.command}` ended with exit code {code}.", "Its last lines say why.")
+def _step_failed_error(step: DemoStep, code: int) -> CommandFailed:
+    error = CommandFailed(f"The demo cannot continue: `{step.command}` ended with exit code {code}.", "Its last lines say why.")
     error.exit_code = code or 1
     return error
 
 
 def shown(command: str) -> list[str]:
-    """A command behind a prompt, on as many lines as it needs; it can be pasted as it is."""
-    whole = re.sub(r'"[^"]*"|--\S+ [^-]', lambda part: part[0].replace(" ", "\xa0"), f"$ {command}")  # these stay on one line
-    lines = textwrap.wrap(whole, WIDTH - 2, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False)
-    return [line.replace("\xa0", " ") + " \\" * (line != lines[-1]) for line in lines]
+    """Format a command after a prompt, wrapped with backslashes so that it can be pasted."""
+    # No-break spaces keep quoted strings, and options with their values, on one line.
+    protected = re.sub(r'"[^"]*"|--\S+ [^-]', lambda part: part[0].replace(" ", "\xa0"), f"$ {command}")
+    wrapped = textwrap.wrap(protected, WIDTH - 2, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False)
+    lines = [line.replace("\xa0", " ") for line in wrapped]
+    return [f"{line} \\" for line in lines[:-1]] + lines[-1:]

@@ -1,4 +1,4 @@
-"""Runs the commands of a scenario and collects their output, so that lines of several are not mixed up and can be searched."""
+"""Runs the commands of a scenario and collects their output by line, so that it can be interleaved and searched."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ from pathlib import Path
 
 from node_runtime import platform
 
-ENDING = 60.0  # seconds that a command gets to undo what it did
+STOP_TIMEOUT = 60.0  # seconds that a command gets to roll back after an interrupt
 _COLORS = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\r")
-_MODULES = {"votesync": "votesync_cli"} | ({} if shutil.which("grep") else {"grep": "votesync_cli.lab.demo.grep"})
+# Programs that are run as Python modules.
+_MODULES = {"votesync": "votesync_cli"}
+if not shutil.which("grep"):
+    _MODULES["grep"] = "votesync_cli.lab.demo.grep"
 
 
 class Command:
@@ -29,9 +32,10 @@ class Command:
         self.output = ""
         self.code: int | None = None
         self._lines = queue.SimpleQueue[str]()
-        source, sink = _terminal() if platform.IS_POSIX and sys.stdout.isatty() else os.pipe()
+        source, sink = _open_terminal() if platform.IS_POSIX and sys.stdout.isatty() else os.pipe()
+        executable = [sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]
         self._process = subprocess.Popen(
-            [*([sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]), *self._arguments],
+            [*executable, *self._arguments],
             cwd=directory,
             env=os.environ | {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1"},
             stdin=subprocess.DEVNULL,
@@ -44,14 +48,14 @@ class Command:
         threading.Thread(target=self._read, args=(source,), daemon=True).start()
 
     def _read(self, source: int) -> None:
-        # A terminal that nobody has open any more ends with an error.
+        # Reading from a pseudo-terminal raises OSError once its other end is closed.
         with contextlib.suppress(OSError), open(source, encoding=sys.stdout.encoding, errors="replace", newline="\n") as lines:
             for line in lines:
                 self._lines.put(line)
         self._lines.put("")
 
     def lines(self, wait: float) -> str:
-        """The lines that have come, as they are; if there are none, wait so many seconds for one."""
+        """Return the new lines, with their colors. If there are none, wait up to `wait` seconds for one."""
         text = ""
         with contextlib.suppress(queue.Empty):
             while line := self._lines.get(timeout=0 if text else wait):
@@ -67,19 +71,19 @@ class Command:
         return self
 
     def end(self) -> None:
-        """Interrupt it if it still runs, and wait for its end. Windows can only kill it, so there all but `tail` finish."""
+        """Interrupt the command if it is running, and wait for it. Windows cannot interrupt, so there only `tail` is killed."""
         if platform.IS_POSIX:
             self._process.send_signal(signal.SIGINT)
         elif self._arguments[0] == "tail":
             self._process.kill()
         with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(ENDING)
+            self._process.wait(STOP_TIMEOUT)
         self._process.kill()
         self.code = self._process.wait()
 
 
-def _terminal() -> tuple[int, int]:
-    """Both ends of a new terminal that has the size of ours."""
+def _open_terminal() -> tuple[int, int]:
+    """Return both ends of a new pseudo-terminal that has the size of ours."""
     import termios
 
     source, sink = os.openpty()

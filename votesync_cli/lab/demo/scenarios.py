@@ -1,6 +1,6 @@
-"""What `votesync demo` can play: the words, the commands and what has to be seen. Pure data.
+"""The scenarios of `votesync demo`: narration, commands and expected output. Data only.
 
-docs/TOUR.md tells the same steps in the same words; a test compares them.
+docs/TOUR.md has the same steps in the same words; a test compares them.
 """
 
 from __future__ import annotations
@@ -14,12 +14,14 @@ DEMO_SEATS = ("leader", "second", "third")  # the node that leads when a scenari
 
 @dataclass(frozen=True, slots=True)
 class DemoStep:
-    """One command, as anybody could type it.
+    """One step of a scenario: a command that the user could also type.
 
-    `words` say what is about to happen and `look` what to look at. `$leader`, `$second` and `$third` stand for nodes.
-    `shows` is a regular expression for what must be seen, or the demo has failed. `live`: the votes are shown meanwhile;
-    on the page, where nothing moves, the commands in `afterwards` show them. `code` is the exit code. Of a long output, the
-    page has only the lines with the word `only`.
+    `narration` says what is about to happen, and `expectation` what to look for. In both and in `command`,
+    `$leader`, `$second` and `$third` stand for node ids.
+
+    The output must match the regular expression `expected_pattern`, and the command must exit with `exit_code`, or
+    the demo fails. With `live`, the votes are shown while the command runs. The tour cannot show them live, so it
+    runs the commands in `afterwards`. Of a long output, the tour shows only the lines that contain `only`.
     """
 
     words: str
@@ -31,9 +33,11 @@ class DemoStep:
     afterwards: str = ""
     only: str = ""
 
-    def seated(self, seats: Mapping[str, int]) -> DemoStep:
-        """The same step with the numbers of the nodes."""
-        words, command, look = (Template(text).substitute(seats) for text in (self.words, self.command, self.look))
+    def seated(self, roles: Mapping[str, int]) -> DemoStep:
+        """Return this step with node ids in place of `$leader`, `$second` and `$third`."""
+        words = Template(self.words).substitute(roles)
+        command = Template(self.command).substitute(roles)
+        look = Template(self.look).substitute(roles)
         return DemoStep(words, command, look, self.shows, self.live, self.code)
 
 
@@ -47,24 +51,33 @@ class Demo:
     messages: int = 9999
 
     def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[DemoStep, ...]:
-        """Its steps, between those that begin and end every scenario. `is_up`: the cluster runs, and its clients are idle."""
-        begin = (start_step(engine, self.messages, fresh=fresh),) if not is_up else (RESUME,) if self.messages > 1 else ()
-        return (*begin, *self.steps, *((STOP,) if self.messages > 1 else ()), PROOF)
+        """Return its steps, with the common first and last ones. `is_up`: the cluster is running, and its clients are idle."""
+        has_load = self.messages > 1
+        steps = []
+        if not is_up:
+            steps.append(start_step(engine, self.messages, fresh=fresh))
+        elif has_load:
+            steps.append(RESUME)
+        steps += self.steps
+        if has_load:
+            steps.append(STOP)
+        steps.append(PROOF)
+        return tuple(steps)
 
 
 def start_step(engine: str, messages: int, *, fresh: bool = False) -> DemoStep:
-    """Start five nodes, slow enough to be watched, and five clients."""
-    more = "--fresh " if fresh else ""
+    """Return the step that starts five clients and five nodes, slowed down so that they can be watched."""
+    fresh_flag = "--fresh " if fresh else ""
     return DemoStep(
         "Five nodes write one shared file, and five clients send them messages. The nodes start and elect a leader.",
-        f"votesync up {more}--engine {engine} --nodes 5 --messages {messages} --rate 1"
+        f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages {messages} --rate 1"
         " --round-window 200 --election-min 1500 --election-max 2500",
         "the last line says which node leads.",
         r"led by node \d",
     )
 
 
-RESUME = DemoStep("The clients send again.", "votesync start clients", "the same five nodes go on.", r"Started client")
+RESUME = DemoStep("The clients send again.", "votesync start clients", "the same five nodes keep running.", r"Started client")
 STOP = DemoStep(
     "The clients stop, so the file no longer changes.", "votesync stop clients", "the nodes keep running.", r"Stopped client"
 )
@@ -103,7 +116,7 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "Node $leader leads: it proposes each round. We kill it, as a power cut would: it has no time to say goodbye.",
                 "votesync kill $leader",
-                "the votes stop for two seconds. Then another node leads, and the votes go on.",
+                "the votes stop for two seconds. Then another node becomes the leader, and voting continues.",
                 r"leads term",
                 live=True,
                 afterwards='votesync send "Who leads now?"\nvotesync tail --no-follow --event leader --plain',
@@ -111,21 +124,21 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "The dead node comes back. It reads its journal, and asks the others for the rounds it has missed.",
                 "votesync start $leader",
-                "while it was down, the votes column said that it gave no answer. Now it votes again.",
+                "while it was down, the votes column showed no answer from it. Now it votes again.",
                 r"started with rounds",
                 live=True,
             ),
         ),
     ),
     "split-brain": Demo(
-        "The network is cut in two, and only one half goes on",
+        "The network is cut in two, and only the larger side continues",
         "A partition",
         (
             DemoStep(
                 "We cut the network in two: the leader ($leader) and node $second on one side, three nodes on the other."
                 " Will there be two leaders, and two files?",
                 "votesync fault partition $leader,$second",
-                "the three elect a leader and go on. The old leader hears no majority, and steps down.",
+                "the three elect a leader and continue. The old leader cannot reach a majority, so it steps down.",
                 r"steps down",
                 live=True,
                 afterwards="until votesync tail --no-follow --event step_down --plain 2> /dev/null | grep majority;"
@@ -141,7 +154,7 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "Another client sends one to the larger side.",
                 'votesync send --node $third "From the larger side"',
-                "the number of its round: three of five nodes have decided it.",
+                "a round number. Three of five nodes are a majority, so they decide the message.",
                 r"#1: round \d+",
             ),
             DemoStep(
@@ -160,33 +173,34 @@ DEMOS: Mapping[str, Demo] = {
         ),
     ),
     "zombie-writer": Demo(
-        "A node writes after it lost the permission, and does no harm",
+        "A node writes after losing its permission, and does no harm",
         "A zombie writer",
         (
             DemoStep(
-                "A node writes when the leader gives it permission. From now on, node $second hears the leader 600 ms late.",
+                "A node writes when the leader gives it permission."
+                " From now on, the leader's messages reach node $second 600 ms late.",
                 "votesync fault delay $leader:$second 600ms",
-                "what the leader sends to node $second is delayed, the permission too.",
+                "everything that the leader sends to node $second is delayed, including the permission.",
                 r"600 ms",
             ),
             DemoStep(
                 "A client sends a message to this node.",
                 'votesync send --session send-zombie --number 1 --node $second --no-failover "From the grave"',
-                "node $second is silent. After 250 ms the leader takes the permission back, and writes in its place.",
+                "node $second does not answer. After 250 ms the leader revokes the permission and writes the message itself.",
                 r"stalled",
                 live=True,
             ),
             DemoStep(
-                "Then the old permission arrives. The node cannot know that it is void, and writes after all.",
+                "Then the old permission arrives. The node cannot know that it was revoked, so it writes too.",
                 "votesync explain send-zombie:1",
-                "the line with “stale permission”: the same bytes at the same place.",
+                "the line with “stale permission”: the same bytes at the same offset.",
                 r"stale permission",
                 only="stale",
             ),
             DemoStep(
                 "Two nodes have written it. How many times is it in the file?",
                 'grep -c "From the grave" shared_data/output.txt',
-                "once. A round is decided together with its place in the file, so a late writer only repeats what is there.",
+                "a count of 1. A round is decided together with its offset in the file, so a late writer only repeats it.",
                 r"\A1\Z",
             ),
             DemoStep(
@@ -205,14 +219,15 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "Three of five nodes die at once. The remaining two could still agree with each other.",
                 "votesync kill majority",
-                "the votes stop, and nobody elects a new leader.",
+                "the votes stop, and no new leader is elected.",
                 r"lost node",
                 live=True,
             ),
             DemoStep(
                 "A client sends a message anyway.",
                 'votesync send --timeout 6 "Is anybody there?"',
-                "no_quorum. The other three might be alive behind a broken cable, and decide otherwise. So two decide nothing.",
+                "no_quorum. The other three might be running behind a broken cable and decide something else,"
+                " so two nodes must not decide alone.",
                 r"no_quorum",
                 code=1,
             ),
@@ -232,14 +247,14 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "A client sends a message. It is number 1 of its session.",
                 'votesync send --session send-max --number 1 --time 700 --node 0 "Exactly once"',
-                "its round, and its place in the file.",
+                "its round, and its byte offset in the file.",
                 r"#1: ",
             ),
             DemoStep(
                 "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1"
                 " again, to another node.",
                 'votesync send --session send-max --number 1 --time 700 --node 4 "Exactly once"',
-                "the same round and place. The nodes know number 1, and only reply.",
+                "the same round and offset. The nodes already have number 1, so they reply without writing it again.",
                 r"#1: ",
             ),
             DemoStep(
@@ -251,7 +266,7 @@ DEMOS: Mapping[str, Demo] = {
             DemoStep(
                 "How many times is it in the file?",
                 'grep -c "Exactly once" shared_data/output.txt',
-                "once.",
+                "a count of 1. The message was sent three times and written once.",
                 r"\A1\Z",
             ),
         ),

@@ -1,4 +1,4 @@
-"""`votesync demo`: scenarios for a class, narrated, on a real cluster that is gone afterwards."""
+"""`votesync demo`: narrated scenarios for a class, on a real cluster that is removed afterwards."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, 
     """Show a vote, a dead leader or a split brain to a class, step by step, on a real cluster that is removed at the end.
 
     Each step says what is about to happen, and which command does it. Press Enter to run it. The cluster runs as local
-    processes (on Windows: containers) unless --engine says otherwise, and disturbs no other one.
+    processes (on Windows: containers) unless --engine says otherwise, and does not affect other clusters.
 
     Examples:
       votesync demo                     list the scenarios
-      votesync demo dead-leader         the leader dies, and the others go on
+      votesync demo dead-leader         the leader dies, and the others continue
       votesync demo vote retry --auto   two of them, without waiting for Enter
     """
     if not names:
@@ -56,28 +56,29 @@ def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, 
         table = Table(("scenario", "what it shows"), tuple((row["scenario"], row["summary"]) for row in rows))
         return Answer((table, "", "Play one: votesync demo dead-leader"), rows)
     check_known("scenario", names, DEMOS)
-    played = _play(common, list(dict.fromkeys(names)), auto=auto, kept=directory)
-    after = _next(names[-1], common.engine)
-    return Answer((f"Next: {after}",) if directory is None else _kept(directory.resolve(), after), played)
+    rows_played = _play(common, list(dict.fromkeys(names)), auto=auto, kept=directory)
+    next_command = _next_command(names[-1], common.engine)
+    if directory is None:
+        return Answer((f"Next: {next_command}",), rows_played)
+    return Answer(_describe_kept_directory(directory.resolve(), next_command), rows_played)
 
 
 def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
-    """Play scenarios in a directory that is removed, or in one that is `kept`; a row for each step.
+    """Play scenarios in the directory `kept`, or in a temporary one. Return a row for each step.
 
-    Raises: VotesyncError where a step fails, Interrupted. The cluster is gone by then.
+    Raises: VotesyncError if a step fails; Interrupted. In both cases the cluster has been removed.
     """
     from votesync_cli.lab.demo.player import DemoPlayer
 
-    _settle_environment(common)
-    for number in platform.ENDINGS:  # a closed terminal ends the demo as Ctrl-C does; a shell's background ignores that
+    _prepare_environment(common)
+    # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
+    # jobs.
+    for number in platform.ENDINGS:
         signal.signal(number, signal.default_int_handler)
-    engine = _engine(common)
-    with (
-        contextlib.nullcontext(kept)
-        if kept
-        else tempfile.TemporaryDirectory(prefix="demo-", ignore_cleanup_errors=True) as place
-    ):
-        directory = Path(place).resolve()  # its name is that of the project
+    engine = _choose_engine(common)
+    with contextlib.ExitStack() as stack:
+        path = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="demo-", ignore_cleanup_errors=True))
+        directory = Path(path).resolve()  # the project is named after it
         directory.mkdir(parents=True, exist_ok=True)
         pauses = not auto and not common.json and sys.stdin.isatty() and sys.stdout.isatty()
         player = DemoPlayer(common, directory, pauses=pauses)
@@ -91,15 +92,17 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
         return player.rows
 
 
-def _settle_environment(common: Common) -> None:
-    """What the commands find in their environment: how to look, and no other project's name."""
+def _prepare_environment(common: Common) -> None:
+    """Set the environment for the demo's commands: pass on the output options, and drop any other project's name."""
     os.environ.pop("COMPOSE_PROJECT_NAME", None)
-    os.environ |= {"VOTESYNC_PLAIN": "1"} if common.plain else {}
-    os.environ |= {"NO_COLOR": "1"} if common.no_color else {}
+    if common.plain:
+        os.environ["VOTESYNC_PLAIN"] = "1"
+    if common.no_color:
+        os.environ["NO_COLOR"] = "1"
 
 
-def _engine(common: Common) -> str:
-    """The engine to play on. `auto` is docker if it can start at once, without pulling an image."""
+def _choose_engine(common: Common) -> str:
+    """Return the engine to play on. `auto` means docker if that can start at once, without pulling an image."""
     if not platform.IS_POSIX and common.engine in {None, "auto"}:
         return "docker"
     if common.engine != "auto":
@@ -109,29 +112,34 @@ def _engine(common: Common) -> str:
         with contextlib.closing(connect_docker()) as engine:
             if engine.has_image(base):
                 return "docker"
-        why = f"The image {base} is not on this machine (docker pull {base})."
+        reason = f"The image {base} is not on this machine (docker pull {base})."
     except VotesyncError as error:
-        why = error.message
-    say(f"Using local processes instead of Docker: {why}")
+        reason = error.message
+    say(f"Using local processes instead of Docker: {reason}")
     return "local"
 
 
-def _next(name: str, engine: str | None) -> str:
-    """The command that plays the scenario after this one, on the engine that was asked for; after the last, the first."""
+def _next_command(name: str, engine: str | None) -> str:
+    """Return the command that plays the next scenario on the same engine. The first one follows the last."""
     names = list(DEMOS)
-    return f"votesync demo {names[(names.index(name) + 1) % len(names)]}" + (f" --engine {engine}" if engine else "")
+    following = names[(names.index(name) + 1) % len(names)]
+    engine_flag = f" --engine {engine}" if engine else ""
+    return f"votesync demo {following}{engine_flag}"
 
 
-def _kept(directory: Path, after: str) -> tuple[str, ...]:
-    """Where the result is, and what to try next; the lines can be pasted."""
+def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, ...]:
+    """Return lines that say where the result is, and commands to try next that can be pasted."""
     program = Path(sys.executable).with_name("votesync")
-    is_found = not platform.IS_POSIX or shutil.which("votesync") == str(program)
-    lines = [
-        *([] if directory == Path.cwd() else [f"cd {platform.quoted(str(directory))}"]),
-        *([] if is_found else [f"export PATH={shlex.quote(str(program.parent))}:$PATH"]),
-        "votesync verify --self-test              # damage copies of the file and see what catches each",
-        "votesync up --messages 2000 --rate 20    # the same five nodes go on where they stopped",
-        "votesync top                             # all of it on one screen; break something meanwhile",
-        f"{after:<40} # the next scenario",
+    is_on_path = not platform.IS_POSIX or shutil.which("votesync") == str(program)
+    lines = []
+    if directory != Path.cwd():
+        lines.append(f"cd {platform.quoted(str(directory))}")
+    if not is_on_path:
+        lines.append(f"export PATH={shlex.quote(str(program.parent))}:$PATH")
+    lines += [
+        "votesync verify --self-test              # damage copies of the file and see which rule catches it",
+        "votesync up --messages 2000 --rate 20    # restart the same five nodes and continue the file",
+        "votesync top                             # watch it all on one screen, and break something",
+        f"{next_command:<40} # the next scenario",
     ]
     return "", f"The result is {directory / 'shared_data' / OUTPUT}", "Try next:", *(f"  {line}" for line in lines)

@@ -1,1 +1,1 @@
-"""`votesync grade`: named scenarios, what plays them, and the judge that turns the evidence into promises kept and broken."""
+"""`votesync grade`: the scenarios, the code that plays them, and the judge that decides which promises were kept."""

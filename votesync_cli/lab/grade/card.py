@@ -1,4 +1,4 @@
-"""The score card: what all runs together say of each promise, for people, for programs and for a course's machinery. Pure."""
+"""The score card: the grade of each promise over all runs, as text, JSON and JUnit XML. No I/O."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ TEXT_PROTOCOL = "The node speaks the text protocol, so each client stayed with i
 class Played:
     """One run of a scenario with its findings.
 
-    `is_stuck`: it had to wait so long that the scenario is not played again. `messages` is how many the clients sent, and
-    `peer_messages` how many the nodes did, if known. `breaches` are those of the contract, and `run` is where it is recorded.
+    `is_stuck`: it waited so long that the scenario is not played again. `messages` is how many messages the clients
+    sent, and `peer_messages` how many the nodes sent, if known. `breaches` are violations of the contract, and
+    `run` is the directory of the recorded run.
     """
 
     scenario: str
@@ -48,7 +49,7 @@ class Played:
         return {finding.promise: finding.shown for finding in self.findings if finding.shown is not None}
 
     def of(self, promise: str) -> PromiseGrade:
-        """The finding for a promise."""
+        """Return the finding for a promise."""
         return next(finding for finding in self.findings if finding.promise == promise)
 
 
@@ -62,14 +63,14 @@ class CardRow:
 
     @property
     def grade(self) -> Grade:
-        """Broken if one run broke it, and kept only if one exercised it."""
+        """Broken if any run broke it; otherwise kept if any run exercised it."""
         if self.broken:
             return Grade.BROKEN
         return Grade.KEPT if self.exercised else Grade.UNTRIED
 
     @property
     def smallest(self) -> Played:
-        """The run to show: of the simplest scenario that broke the promise, the one with the fewest messages."""
+        """The run to show: the one with the fewest messages, of the simplest scenario that broke the promise."""
         order = [CONTRACT, *SCENARIOS]
         return min(self.broken, key=lambda played: (order.index(played.scenario), played.messages, played.seed))
 
@@ -86,16 +87,16 @@ class Card:
     @property
     def rows(self) -> tuple[CardRow, ...]:
         """A row for each promise."""
-        return tuple(_row(promise, self.played) for promise in PROMISES)
+        return tuple(_build_row(promise, self.played) for promise in PROMISES)
 
     @property
     def contract_breaches(self) -> tuple[FailureStory, ...]:
-        """The breaches that the check has found, or else the first one of a scenario."""
+        """The breaches that the contract check found, or else those of the first run that has any."""
         return self.breaches or next((played.breaches for played in self.played if played.breaches), ())
 
     @property
     def is_unplayable(self) -> bool:
-        """Whether the contract check was all that could be done."""
+        """Whether the contract check failed so badly that no scenario was played."""
         return any(played.scenario == CONTRACT for played in self.played)
 
     @property
@@ -105,10 +106,14 @@ class Card:
 
     @property
     def all_notes(self) -> list[str]:
-        """What else there is to know, each thing once."""
-        notes = [*self.notes, *(note for played in self.played for note in played.notes)]
-        notes += [TEXT_PROTOCOL] if self.setup.protocol == "text" and not self.is_unplayable else []
-        notes += [SILENT_NODES] if self.are_nodes_silent else []
+        """The notes of the contract check and of all runs, without duplicates."""
+        notes = list(self.notes)
+        for played in self.played:
+            notes += played.notes
+        if self.setup.protocol == "text" and not self.is_unplayable:
+            notes.append(TEXT_PROTOCOL)
+        if self.are_nodes_silent:
+            notes.append(SILENT_NODES)
         return list(dict.fromkeys(notes))
 
     @property
@@ -119,16 +124,19 @@ class Card:
             return 1
         return 0 if Grade.KEPT in grades else 3
 
-    # --- for people ---
+    # --- text output ---
 
     @property
     def page(self) -> tuple[Part, ...]:
-        """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the sum."""
+        """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the summary."""
         contract = [part for breach in self.contract_breaches for part in _story_parts(CONTRACT_TITLE, breach)]
         if self.is_unplayable:
-            return (*contract, *_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
+            return (*contract, *_describe_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
         cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
-        broken = [part for row in self.rows if row.broken for part in self._counterexample(row)]
+        broken: list[Part] = []
+        for row in self.rows:
+            if row.broken:
+                broken += self._counterexample(row)
         return (Table(("promise", "grade", "where"), cells), *contract, *broken, "", *self.all_notes, self.sentence)
 
     def _detail(self, row: CardRow) -> str:
@@ -145,27 +153,38 @@ class Card:
             return "needs ENTER and LEAVE lines of two nodes (docs/NODES.md)"
         if row.promise in (DOUBLE, TIME) and self.setup.protocol == "text":
             return "the text protocol cannot show it"
-        return "the nodes never talked" if row.promise == MINORITY and self.are_nodes_silent else ""
+        if row.promise == MINORITY and self.are_nodes_silent:
+            return "the nodes never talked"
+        return ""
 
     def _counterexample(self, row: CardRow) -> Iterator[Part]:
         played = row.smallest
         story = played.broken[row.promise]
         yield from _story_parts(PROMISES[row.promise], story)
         yield f"Scenario {played.scenario}: {SCENARIOS[played.scenario].summary}"
-        commands = [self.again(played), *_commands_to_look(played, story)]
-        yield "To repeat it:" if len(commands) == 1 else "To repeat it, and to look at the recorded run:"
+        commands = [self.again(played), *_inspection_commands(played, story)]
+        if len(commands) == 1:
+            yield "To repeat it:"
+        else:
+            yield "To repeat it, and to inspect the recorded run:"
         yield from (File(f"  {command}") for command in commands)  # never wrapped, so that they can be pasted
 
     def again(self, played: Played) -> str:
-        """The command that repeats one run."""
+        """Return the command that repeats one run."""
         setup = self.setup
-        words = ["votesync", "grade", *filter(None, [setup.command])]
+        words = ["votesync", "grade"]
+        if setup.command:
+            words.append(setup.command)
         if played.scenario != CONTRACT:
             words += ["--scenario", played.scenario, "--seed", str(played.seed)]
-        words += ["--nodes", str(setup.nodes)] if setup.nodes != DEFAULT_NODES else []
-        words += ["--timeout", f"{setup.timeout:g}"] if setup.timeout != DEFAULT_TIMEOUT else []
-        words += ["--repeat", str(setup.repeat)] if setup.repeat > 1 else []
-        words += ["--engine", "docker"] if setup.engine == "docker" else []
+        if setup.nodes != DEFAULT_NODES:
+            words += ["--nodes", str(setup.nodes)]
+        if setup.timeout != DEFAULT_TIMEOUT:
+            words += ["--timeout", f"{setup.timeout:g}"]
+        if setup.repeat > 1:
+            words += ["--repeat", str(setup.repeat)]
+        if setup.engine == "docker":
+            words += ["--engine", "docker"]
         return shlex.join(words)
 
     @property
@@ -175,26 +194,36 @@ class Card:
         if self.is_unplayable:
             return f"{name} does not keep the contract (docs/NODES.md), so no scenario was played."
         grades = [row.grade for row in self.rows]
-        clauses = [
-            f"{name} keeps {plural(grades.count(Grade.KEPT), 'promise')} and breaks {grades.count(Grade.BROKEN) or 'none'}"
-        ]
-        clauses += [f"{grades.count(Grade.UNTRIED)} not exercised"] if Grade.UNTRIED in grades else []
-        clauses += ["it does not keep the contract"] if self.contract_breaches else []
-        clauses += ["its nodes never exchanged a message"] if self.are_nodes_silent else []
+        kept = plural(grades.count(Grade.KEPT), "promise")
+        clauses = [f"{name} keeps {kept} and breaks {grades.count(Grade.BROKEN) or 'none'}"]
+        if Grade.UNTRIED in grades:
+            clauses.append(f"{grades.count(Grade.UNTRIED)} not exercised")
+        if self.contract_breaches:
+            clauses.append("it does not keep the contract")
+        if self.are_nodes_silent:
+            clauses.append("its nodes never exchanged a message")
         return f"{'; '.join(clauses)} ({plural(len(self.played), 'run')})."
 
-    # --- for programs ---
+    # --- JSON and JUnit output ---
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """A line for each run and promise, then one for each promise, then one for the whole."""
+        """Yield an object for each run and promise, then one for each promise, then a summary."""
         for played in self.played:
             for finding in played.findings:
-                line = {"scenario": played.scenario, "seed": played.seed, "promise": finding.promise}
-                example = {} if finding.shown is None else {"counterexample": finding.shown.to_json()}
-                yield {**line, "grade": finding.grade.word, **example}
+                line: dict[str, Any] = {
+                    "scenario": played.scenario,
+                    "seed": played.seed,
+                    "promise": finding.promise,
+                    "grade": finding.grade.word,
+                }
+                if finding.shown is not None:
+                    line["counterexample"] = finding.shown.to_json()
+                yield line
         for row in self.rows:
-            run = {"run": str(row.smallest.run)} if row.broken and row.smallest.run is not None else {}
-            yield {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.word, **run}
+            line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.word}
+            if row.broken and row.smallest.run is not None:
+                line["run"] = str(row.smallest.run)
+            yield line
         yield {
             "node": self.setup.command,
             "protocol": self.setup.protocol,
@@ -205,7 +234,7 @@ class Card:
         }
 
     def junit(self) -> str:
-        """JUnit's XML: a suite for each promise, a test for each scenario; what was not exercised is skipped."""
+        """Return JUnit XML: a suite for each promise, and a test for each scenario. What was not exercised is skipped."""
         root = Xml.Element("testsuites", name="votesync grade")
         for promise, title in SUITE_NAMES.items():
             suite = Xml.SubElement(root, "testsuite", name=title)
@@ -223,7 +252,7 @@ class Card:
 
     def _add_case(self, suite: Xml.Element, promise: str, name: str) -> None:
         runs = tuple(played for played in self.played if played.scenario == name)
-        row = _row(promise, runs)
+        row = _build_row(promise, runs)
         seconds = sum(played.seconds for played in runs)
         case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
         if row.broken:
@@ -232,9 +261,10 @@ class Card:
             Xml.SubElement(case, "skipped", message="not exercised")
 
 
-def _row(promise: str, runs: tuple[Played, ...]) -> CardRow:
+def _build_row(promise: str, runs: tuple[Played, ...]) -> CardRow:
     exercised = tuple(played for played in runs if played.of(promise).grade is not Grade.UNTRIED)
-    return CardRow(promise, exercised, tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN))
+    broken = tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN)
+    return CardRow(promise, exercised, broken)
 
 
 def _story_parts(title: str, story: FailureStory) -> Iterator[Part]:
@@ -244,21 +274,26 @@ def _story_parts(title: str, story: FailureStory) -> Iterator[Part]:
         yield f"Hint: {story.hint}"
 
 
-def _recorded_check(played: Played, story: FailureStory) -> Iterator[Part]:
+def _describe_recorded_check(played: Played, story: FailureStory) -> Iterator[Part]:
     if played.run is not None:
-        yield f"All that the nodes printed is in {played.run / 'votes'}."
-    if commands := _commands_to_look(played, story):
-        yield "To look at the recorded run:"
+        yield f"The nodes' full output is in {played.run / 'votes'}."
+    commands = _inspection_commands(played, story)
+    if commands:
+        yield "To inspect the recorded run:"
         yield from (File(f"  {command}") for command in commands)
 
 
-def _commands_to_look(played: Played, story: FailureStory) -> list[str]:
+def _inspection_commands(played: Played, story: FailureStory) -> list[str]:
     if played.run is None or not played.messages:
         return []
-    commands = ["timeline", *([f"explain {story.subject}"] if story.subject else []), "live"]
+    commands = ["timeline"]
+    if story.subject:
+        commands.append(f"explain {story.subject}")
+    commands.append("live")
     return [f"votesync {command} --run {played.run.name}" for command in commands]
 
 
 def _add_failure(case: Xml.Element, story: FailureStory, command: str) -> None:
     failure = Xml.SubElement(case, "failure", message=story.what)
-    failure.text = "\n".join(filter(None, [*(f"{kind}: {text}" for kind, text in story.lines), story.hint, command]))
+    quoted = [f"{kind}: {text}" for kind, text in story.lines]
+    failure.text = "\n".join(filter(None, [*quoted, story.hint, command]))

@@ -1,6 +1,6 @@
-"""The clients of a scenario. They trust nothing: they note each answer as it came, and look into the file when there is one.
+"""The clients of a scenario. They record every reply as it came, and check the file after each acknowledgement.
 
-votesync's own client (`node_runtime.client`) would hide from the judge what it forgives.
+votesync's own client (`node_runtime.client`) is not used, because it tolerates mistakes that the judge has to see.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from votesync_cli.lab.grade.reader import FileReader
 from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
 from votesync_cli.votes.node_output import printable
 
-RETRY_AFTER = 0.02  # seconds before a client tries again what failed at once
-SLEEP_FOR = 0.05  # seconds that it waits after `sleep`
+RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
+SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`
 
 
 class TrialClient(ABC):
-    """One session. Its own node is the first of `nodes`."""
+    """A client with one session. The first of `nodes` is its home node."""
 
     def __init__(self, connections: Mapping[int, NodeConnection], history: History, reader: FileReader) -> None:
         self.messages: list[TrialMessage] = []
@@ -47,18 +47,18 @@ class TrialClient(ABC):
         return self.messages[-1]
 
     def go_home(self) -> None:
-        """Ask the own node first again."""
+        """Send to the home node first again."""
         self._current = 0
 
     @abstractmethod
     def connect(self, halt: threading.Event) -> bool:
-        """Try for a moment to reach the own node, and return whether it is there."""
+        """Try briefly to connect to the home node. Return whether that worked."""
 
     @abstractmethod
     def deliver(self, message: TrialMessage, halt: threading.Event, only: int | None = None) -> bool:
-        """Send a message until it is acknowledged, `halt` is set, or there is no use in it. Return whether it was.
+        """Send a message until it is acknowledged, `halt` is set, or retrying is useless. Return whether it was acknowledged.
 
-        `only`: send it to this node and no other.
+        With `only`, send it to that node and no other.
         """
 
     def close_ended_connections(self) -> None:
@@ -77,7 +77,7 @@ class TrialClient(ABC):
         self._history.done(acked, len(self.messages) - acked, 0, complete=acked == len(self.messages))
         self._history.close()
 
-    def _note_sent(self, message: TrialMessage, node: int) -> None:
+    def _record_sent(self, message: TrialMessage, node: int) -> None:
         with self._lock:
             mono = now_mono()
             if message.sent:
@@ -87,7 +87,7 @@ class TrialClient(ABC):
             self._history.barrier()
             message.sent.append((mono, node))
 
-    def _note_acknowledged(self, message: TrialMessage, node: int) -> None:
+    def _record_acknowledged(self, message: TrialMessage, node: int) -> None:
         mono = now_mono()
         self._reader.check_answer(message)
         with self._lock:
@@ -97,22 +97,22 @@ class TrialClient(ABC):
                 message.answerer = node
 
     @staticmethod
-    def _note_reply(message: TrialMessage, node: int, reply: bytes, suffix: str = "") -> None:
+    def _record_reply(message: TrialMessage, node: int, reply: bytes, suffix: str = "") -> None:
         message.replies.append(Reply(now_mono(), node, printable(reply.decode(errors="backslashreplace")) + suffix))
 
     @staticmethod
-    def _note_silence(message: TrialMessage, node: int, what: str) -> None:
+    def _record_silence(message: TrialMessage, node: int, what: str) -> None:
         if not any((known.node, known.text) == (node, what) for known in message.silences):
             message.silences.append(Reply(now_mono(), node, what))
 
-    def _note_connection_error(self, message: TrialMessage, node: int) -> None:
+    def _record_connection_error(self, message: TrialMessage, node: int) -> None:
         was_open = self._connections[node].is_open
-        self._note_silence(message, node, "closed the connection" if was_open else "refused the connection")
+        self._record_silence(message, node, "closed the connection" if was_open else "refused the connection")
         self._connections[node].close()
 
 
 class JsonClient(TrialClient):
-    """Speaks JSON Lines. With `failover_after`, it asks the next node after an error or so many seconds of silence."""
+    """Speaks JSON Lines. With `failover_after`, it tries the next node after an error or that many seconds of silence."""
 
     def __init__(
         self, addresses: Mapping[int, Address], history: History, reader: FileReader, failover_after: float | None
@@ -143,8 +143,8 @@ class JsonClient(TrialClient):
             if silence is not None:
                 self._current = (self._current + 1) % len(self.nodes)
                 if time.monotonic() - began > silence:
-                    silence *= 1.5  # or a node that is merely slow would never be waited for
-            halt.wait(RETRY_AFTER)
+                    silence *= 1.5  # back off, so that a slow node gets enough time eventually
+            halt.wait(RETRY_DELAY)
         return False
 
     def try_node(
@@ -155,9 +155,9 @@ class JsonClient(TrialClient):
         silence: float | None = None,
         pause: threading.Event | None = None,
     ) -> bool:
-        """Send a message to a node once, and return whether it was acknowledged, within `silence` seconds if given.
+        """Send a message to a node once. Return whether it was acknowledged, within `silence` seconds if given.
 
-        With `pause`, the second half of the line is sent when that is set.
+        With `pause`, only the start of the line is sent, and the rest when that event is set.
         """
         connection = self._connections[node]
         until = None if silence is None else time.monotonic() + silence
@@ -165,18 +165,19 @@ class JsonClient(TrialClient):
             if connection.is_open or self._greet(node, message, until, halt):
                 self._send(node, message, halt, pause)
                 while (line := connection.read_reply(until, halt)) is not None:
-                    if (outcome := self._judge_reply(message, node, line)) is not None:
+                    outcome = self._judge_reply(message, node, line)
+                    if outcome is not None:
                         return outcome
         except OSError:
-            self._note_connection_error(message, node)
+            self._record_connection_error(message, node)
         if connection.unread:
-            self._note_reply(message, node, connection.unread, " without a newline")
+            self._record_reply(message, node, connection.unread, " without a newline")
         connection.close()
         return False
 
     def _send(self, node: int, message: TrialMessage, halt: threading.Event, pause: threading.Event | None) -> None:
         (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
-        self._note_sent(message, node)
+        self._record_sent(message, node)
         if pause is not None:
             self._connections[node].send(request[:20])
             request = request[20:]
@@ -185,30 +186,32 @@ class JsonClient(TrialClient):
         self._connections[node].send(request)
 
     def _greet(self, node: int, message: TrialMessage, until: float | None, halt: threading.Event) -> bool:
-        """Say `hello`, check `last_seq`, and return whether the node is ready. Raises: OSError."""
-        acknowledged = [earlier for earlier in self.messages if earlier.answered is not None][-1:]
-        at_least = acknowledged[0].seq if acknowledged and not self._reader.missing(acknowledged) else 0
+        """Send `hello` and check `last_seq`. Return whether the node is ready. Raises: OSError."""
+        acknowledged = [earlier for earlier in self.messages if earlier.answered is not None]
+        min_last_seq = 0
+        if acknowledged and not self._reader.missing([acknowledged[-1]]):
+            min_last_seq = acknowledged[-1].seq
         self._connections[node].send(hello_request(message.session))
         line = self._connections[node].read_reply(until, halt)
         if line is None:
-            self._note_silence(message, node, "did not answer `hello`")
+            self._record_silence(message, node, "did not answer `hello`")
             return False
         last_seq = last_seq_of(line)
         if last_seq is None:
-            self._note_reply(message, node, line, " to `hello`")
+            self._record_reply(message, node, line, " to `hello`")
             message.is_rejected = json_object(line).get("retry") is not True
             return False
-        if last_seq < at_least:
-            self.wrong_last_seqs.append(WrongLastSeq(node, message.session, line, at_least))
+        if last_seq < min_last_seq:
+            self.wrong_last_seqs.append(WrongLastSeq(node, message.session, line, min_last_seq))
         return True
 
     def _judge_reply(self, message: TrialMessage, node: int, line: bytes) -> bool | None:
         """Return True for the acknowledgement, False for another answer, and None for a late one to an earlier message."""
         reply = json_object(line)
         if is_acknowledgement(reply, message.session, message.seq):
-            self._note_acknowledged(message, node)
+            self._record_acknowledged(message, node)
             return True
-        self._note_reply(message, node, line)
+        self._record_reply(message, node, line)
         if any(is_acknowledgement(reply, message.session, earlier) for earlier in range(1, message.seq)):
             return None
         message.is_rejected = reply.get("retry") is not True
@@ -240,17 +243,17 @@ class TextClient(TrialClient):
             try:
                 reply = self._exchange(node, message, halt)
             except OSError:
-                self._note_connection_error(message, node)
+                self._record_connection_error(message, node)
                 message.is_abandoned = self._awaited is message
-                halt.wait(SLEEP_FOR)
+                halt.wait(SLEEP_DELAY)
                 continue
             if reply == COMMITTED:
-                self._note_acknowledged(message, node)
+                self._record_acknowledged(message, node)
                 return True
             if reply is not None:
-                self._note_reply(message, node, reply)
+                self._record_reply(message, node, reply)
                 message.is_rejected = reply != SLEEP
-                halt.wait(SLEEP_FOR)
+                halt.wait(SLEEP_DELAY)
         return False
 
     def _exchange(self, node: int, message: TrialMessage, halt: threading.Event) -> bytes | None:
@@ -258,7 +261,7 @@ class TextClient(TrialClient):
         if self._awaited is not message:
             self._connection.close_if_ended()
             self._connection.connect()
-            self._note_sent(message, node)
+            self._record_sent(message, node)
             self._awaited = message
             self._connection.send(text_request(node, message.time, native_body(message.session, message.time, message.text)))
         elif not self._connection.is_open:

@@ -12,9 +12,9 @@ from collections.abc import Callable
 from node_runtime import platform
 from node_runtime.protocol.config import Address
 
-TICK = 0.05  # seconds between two looks at the clock while a client waits
+TICK = 0.05  # seconds; how often a waiting client checks its deadline
 SEND_LIMIT = 2.0  # seconds to connect or to send
-MAX_REPLY = 1 << 20  # bytes; more than this without the end of a reply is taken as one
+MAX_REPLY = 1 << 20  # bytes; a longer incomplete reply is treated as complete
 
 Splitter = Callable[[bytes], tuple[bytes, bytes] | None]  # the first reply and the rest, or None if it is not complete
 
@@ -26,7 +26,7 @@ def split_line(received: bytes) -> tuple[bytes, bytes] | None:
 
 
 class NodeConnection:
-    """Opened when it is needed. `unread` is what has arrived and is not a whole reply yet."""
+    """A connection that is opened on first use. `unread` holds received bytes that are not a complete reply yet."""
 
     def __init__(self, address: Address, split: Splitter = split_line) -> None:
         self.unread = b""
@@ -53,7 +53,7 @@ class NodeConnection:
         connected.sendall(data)
 
     def read_reply(self, until: float | None, halt: threading.Event) -> bytes | None:
-        """Return the next reply, or None if `halt` is set or none comes `until` a moment of `time.monotonic`.
+        """Return the next reply, or None if `halt` is set or the `time.monotonic` deadline `until` passes.
 
         Raises: OSError, also if the node closes the connection.
         """
@@ -83,7 +83,7 @@ class NodeConnection:
             self.close()
 
     def close(self) -> None:
-        """Close the connection; what still comes is not read."""
+        """Close the connection and discard unread data."""
         if self._socket is not None:
             if platform.IS_POSIX and self._has_ended(self._socket, 0.0):
                 # A reset leaves no TIME_WAIT on the node's port, which would keep it from listening there after a restart.

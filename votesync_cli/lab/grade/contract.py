@@ -1,4 +1,4 @@
-"""The check before the scenarios: does a node keep the contract of docs/NODES.md, in which protocol, and how fast?"""
+"""The check before the scenarios: whether a node keeps the contract of docs/NODES.md, in which protocol, and how fast."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ from votesync_cli.progress import say
 from votesync_cli.votes.node_output import describe_failure
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
-GRACE = 1.0  # seconds to go on waiting after a node has printed an error or half an answer
-FIRST_TIME = 368186  # of the first message
+ERROR_GRACE = 1.0  # seconds to keep waiting after a node has printed an error or half an answer
+FIRST_TIME = 368186  # the timestamp of the first message
 
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """The result: `setup` with the node's protocol and timing, and the ways in which it misses the contract.
+    """The result of the check: `setup` with the node's protocol and timing, and its breaches of the contract.
 
-    If no scenario can be played, `run` is where the check is recorded, and `messages` how many it had sent.
+    If no scenario can be played, `run` is the directory of the recorded check, and `messages` how many it had sent.
     """
 
     setup: Setup
@@ -47,7 +47,7 @@ class Checked:
 
     @property
     def can_play(self) -> bool:
-        """Whether scenarios would show more than this check has."""
+        """Whether scenarios can be played: no breach has already broken a promise."""
         return not any(breach.promise for breach in self.breaches)
 
 
@@ -60,8 +60,8 @@ class _Unplayable(Exception):
 
 
 def check_contract(setup: Setup, runs: RunStore) -> Checked:
-    """Start a cluster, send one message to each node, and look at the answers and the file. Raises: VotesyncError."""
-    with _probe(setup) as probe:
+    """Start a cluster, send one message to each node, and check the answers and the file. Raises: VotesyncError."""
+    with _open_probe(setup) as probe:
         try:
             probe.connect()
             greetings = probe.send_greetings()
@@ -76,8 +76,8 @@ def check_contract(setup: Setup, runs: RunStore) -> Checked:
 
 
 def _check_text(setup: Setup, runs: RunStore) -> Checked | None:
-    """Check the contract in the text protocol, on a cluster that has seen no JSON. None if the nodes do not speak it."""
-    with _probe(replace(setup, protocol="text")) as probe:
+    """Check the contract in the text protocol, on a cluster that has seen no JSON. Return None if the nodes do not speak it."""
+    with _open_probe(replace(setup, protocol="text")) as probe:
         try:
             probe.connect()
             first = probe.send_messages()[0]
@@ -93,28 +93,28 @@ def _check_text(setup: Setup, runs: RunStore) -> Checked | None:
 
 
 @contextlib.contextmanager
-def _probe(setup: Setup) -> Iterator[_Probe]:
-    stage = TrialCluster(setup)
-    probe = _Probe(setup, stage)
+def _open_probe(setup: Setup) -> Iterator[_Probe]:
+    trial_cluster = TrialCluster(setup)
+    probe = _Probe(setup, trial_cluster)
     try:
         yield probe
     finally:
         probe.close()
-        stage.cluster.close(keep=False)
+        trial_cluster.cluster.close(keep=False)
 
 
 class _Probe:
-    """One connection to each node of a new cluster: many nodes of the text protocol accept no second one."""
+    """Talks to a new cluster, over one connection per node, since many text-protocol nodes accept no second one."""
 
-    def __init__(self, setup: Setup, stage: TrialCluster) -> None:
+    def __init__(self, setup: Setup, trial_cluster: TrialCluster) -> None:
         self.setup = setup
-        self._stage = stage
+        self._trial_cluster = trial_cluster
         self._started = time.monotonic()
-        self._never = threading.Event()
-        self._reader = FileReader(stage.output)
+        self._never_set = threading.Event()
+        self._reader = FileReader(trial_cluster.output)
         split = split_reply if setup.protocol == "text" else split_line
-        self._connections = {node: NodeConnection(address, split) for node, address in stage.addresses.items()}
-        self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in stage.addresses}
+        self._connections = {node: NodeConnection(address, split) for node, address in trial_cluster.addresses.items()}
+        self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in trial_cluster.addresses}
         self._appends: list[Exchange] = []
         self._wrong_last_seqs: list[WrongLastSeq] = []
 
@@ -124,20 +124,20 @@ class _Probe:
             connection.close()
 
     def record(self, breach: Breach, runs: RunStore) -> Checked:
-        """End the check at this breach, and record its run with all that the nodes printed."""
+        """End the check at this breach, and record its run with the nodes' output."""
         for append in self._appends:
             self._write_history(append)
-        self._stage.output.touch()
+        self._trial_cluster.output.touch()
         if breach.node is not None and self._appends:
             message = self._messages[breach.node]
             story = replace(breach.story, moment=message.began, subject=f"{message.session}:{message.seq}")
             breach = replace(breach, story=story)
-        run = runs.record(self._stage.cluster, None, {breach.promise: breach.story})
+        run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.story})
         return Checked(self.setup, (breach,), run=run, messages=len(self._appends))
 
     def _write_history(self, append: Exchange) -> None:
         message = self._messages[append.node]
-        history = History(self._stage.cluster.history / f"client_{append.node}.jsonl", message.session)
+        history = History(self._trial_cluster.cluster.history / f"client_{append.node}.jsonl", message.session)
         history.begin(1, 1, exclusive=True)
         history.invoke(message.seq, message.time, message.text, append.node, message.began)
         if self._is_as_expected(append):
@@ -148,7 +148,7 @@ class _Probe:
 
     def connect(self) -> None:
         """Wait until every node accepts a client."""
-        breach = await_clients(self._stage, self.setup, self._try_to_connect, self._never)
+        breach = await_clients(self._trial_cluster, self.setup, self._try_to_connect, self._never_set)
         if breach is not None:
             raise _Unplayable(breach)
 
@@ -158,14 +158,14 @@ class _Probe:
             connection.connect()
         except OSError:
             return False
-        if not self._stage.cluster.is_local:
+        if not self._trial_cluster.cluster.is_local:
             connection.close_if_ended(STEP)  # Docker accepts connections on a published port before the node does
         return connection.is_open
 
     # --- requests ---
 
     def send_greetings(self) -> list[Exchange]:
-        """Say `hello` to every node."""
+        """Send `hello` to every node."""
         greetings = []
         for node, message in self._messages.items():
             expected = {"ok": True, "session": message.session, "last_seq": 0}
@@ -196,13 +196,13 @@ class _Probe:
         return exchange
 
     def _read(self, exchange: Exchange, seconds: float) -> bool:
-        """Wait so long for the answer, and return whether the exchange is over."""
+        """Wait up to `seconds` for the answer. Return whether the exchange is over."""
         if exchange.reply is not None or exchange.is_closed:
             return True
         connection = self._connections[exchange.node]
         began = time.monotonic()
         try:
-            exchange.reply = connection.read_reply(began + seconds, self._never)
+            exchange.reply = connection.read_reply(began + seconds, self._never_set)
         except OSError:
             exchange.is_closed = True
         exchange.fragment = connection.unread
@@ -219,11 +219,11 @@ class _Probe:
             self._await_answer(exchange)
             if not self._is_as_expected(exchange):
                 time.sleep(STEP)  # the traceback may follow the end of the connection
-                raise _Unplayable(rules.judge_exchange(exchange, self._stage.outputs()))
+                raise _Unplayable(rules.judge_exchange(exchange, self._trial_cluster.outputs()))
 
     def _await_answer(self, exchange: Exchange) -> None:
         # Twice the timeout, since a node may listen long before it is ready.
-        deadline = Deadline(2 * self.setup.timeout, self._stage.lag)
+        deadline = Deadline(2 * self.setup.timeout, self._trial_cluster.lag)
         has_announced = False
         while not deadline.has_passed():
             if self._read(exchange, STEP):
@@ -233,7 +233,7 @@ class _Probe:
                 exchange.reply = None
                 self._send(exchange)
             elif exchange.fragment or self._has_failed():
-                deadline.shorten(GRACE)
+                deadline.shorten(ERROR_GRACE)
             elif exchange.seconds > 3 and not has_announced:
                 has_announced = True
                 say(f"Waiting for node {exchange.node} to answer {exchange.name} …")
@@ -269,16 +269,16 @@ class _Probe:
 
     def _require_blocks(self) -> None:
         messages = list(self._messages.values())
-        deadline = Deadline(2 * self.setup.timeout, self._stage.lag)
+        deadline = Deadline(2 * self.setup.timeout, self._trial_cluster.lag)
         while missing := self._reader.missing(messages):
             file = self._reader.read()
-            is_misformed = bool(file) and len(missing) == len(messages)
+            is_malformed = bool(file) and len(missing) == len(messages)
             # A JSON node has said that the message is in the file. In the text protocol, `committed` often comes earlier.
-            if self.setup.protocol == "json" or is_misformed or self._has_failed():
-                deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * GRACE)
+            if self.setup.protocol == "json" or is_malformed or self._has_failed():
+                deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * ERROR_GRACE)
             if deadline.has_passed():
                 node = messages.index(missing[0])
-                raise _Unplayable(rules.judge_missing_block(missing[0], node, file, self._stage.outputs()))
+                raise _Unplayable(rules.judge_missing_block(missing[0], node, file, self._trial_cluster.outputs()))
             time.sleep(STEP / 3)
 
     def _check_last_seq(self) -> None:
@@ -299,10 +299,10 @@ class _Probe:
         ]
 
     def _has_failed(self) -> bool:
-        return bool(describe_failure(self._stage.outputs(), ()))
+        return bool(describe_failure(self._trial_cluster.outputs(), ()))
 
     def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
-        deadline = Deadline(seconds, self._stage.lag)
+        deadline = Deadline(seconds, self._trial_cluster.lag)
         for _ in ticks(float("inf"), 0.02):
             if condition() or deadline.has_passed():
                 return

@@ -1,4 +1,4 @@
-"""Judges what a node answers and writes against the contract of docs/NODES.md, with a hint for each way to miss it. Pure."""
+"""Checks a node's answers and file against the contract of docs/NODES.md, with a hint for each breach. No I/O."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ SLOW_HINT = "If it only needs more time, use --timeout."
 
 _HEADER = re.compile(HEADER_PREFIX + rb"\d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
-# A part of what a node printed -> what probably causes it.
 _KEEP_RUNNING = "A node has to keep running: wait for its threads, and accept clients in a loop."
+# Maps a part of a node's output to a hint about its probable cause.
 _ERROR_HINTS = {
     "Address already in use": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
     "EADDRINUSE": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
@@ -38,7 +38,7 @@ _ERROR_HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Breach:
-    """A way in which a node misses the contract. If it breaks a `promise` in the simplest case, no scenario can be played.
+    """A violation of the contract. If it already breaks a `promise`, no scenario can be played.
 
     `node` is the one whose answer or message was wrong.
     """
@@ -73,7 +73,7 @@ def last_seq_of(line: bytes) -> int | None:
 
 
 def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool:
-    """Whether an answer says that this message is in the file."""
+    """Return whether an answer says that this message is in the file."""
     return reply.get("ok") is True and reply.get("session") == session and reply.get("seq") == seq
 
 
@@ -81,11 +81,11 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
     """Describe an exchange that did not get the expected answer."""
     answered = "nothing"
     if exchange.reply is not None:
-        answered = _shown(exchange.reply)
-        what = f"node {exchange.node} answered {exchange.name} in another form"
+        answered = _printable_line(exchange.reply)
+        what = f"node {exchange.node} answered {exchange.name} in the wrong format"
         hint = _hint_for_reply(exchange.reply, exchange.expected)
     elif exchange.fragment:
-        answered = _shown(exchange.fragment)
+        answered = _printable_line(exchange.fragment)
         what = f"node {exchange.node} did not finish its answer to {exchange.name}"
         hint = 'End each answer with a newline ("\\n").'
     elif exchange.is_closed:
@@ -97,8 +97,8 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
     if exchange.reply is None and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
         hint = _KEEP_RUNNING if outputs[exchange.node].exit_code == 0 else _hint_for_error(failure)
-    expected = exchange.expected if isinstance(exchange.expected, bytes) else _encoded(exchange.expected)
-    lines = [("sent", _shown(exchange.request)), ("answered", answered), ("expected", _shown(expected))]
+    expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
+    lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
     return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
 
 
@@ -122,7 +122,9 @@ def _hint_for_field(name: str, reply: Mapping[str, Any], expected: object) -> st
         return f'The field "{name}" is missing.'
     if type(reply[name]) is not type(expected):
         return f'"{name}" has to be {_TYPE_NAMES[type(expected)]}.'
-    return f'"{name}" has to be that of the request.' if reply[name] != expected and name != "last_seq" else ""
+    if reply[name] != expected and name != "last_seq":
+        return f'"{name}" has to be the same as in the request.'
+    return ""
 
 
 def _hint_for_error(printed: str) -> str:
@@ -130,7 +132,7 @@ def _hint_for_error(printed: str) -> str:
 
 
 def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, other_ports: Sequence[int] = ()) -> Breach:
-    """Describe why a node accepts no clients after so many seconds. It listens on `other_ports` that it was not given."""
+    """Describe why a node accepts no clients after `seconds`. `other_ports` are ports that it listens on unasked."""
     exited = [other for other, output in outputs.items() if output.exit_code is not None]
     lines = quote_output(outputs, exited[:1] or [node])
     if exited:
@@ -152,12 +154,14 @@ def judge_last_seq(wrong: WrongLastSeq) -> Breach:
     """Describe a `last_seq` that does not agree with the file."""
     expected = {"ok": True, "session": wrong.session, "last_seq": wrong.expected}
     lines = (
-        ("sent", _shown(hello_request(wrong.session))),
-        ("answered", _shown(wrong.reply)),
-        ("expected", _shown(_encoded(expected))),
+        ("sent", _printable_line(hello_request(wrong.session))),
+        ("answered", _printable_line(wrong.reply)),
+        ("expected", _printable_line(_encode_json(expected))),
     )
-    held = f"message {wrong.expected}" if wrong.expected else "no message"
-    what = f"node {wrong.node} answered last_seq {last_seq_of(wrong.reply)}, but the file has {held} of client {wrong.session}"
+    in_file = f"message {wrong.expected}" if wrong.expected else "no message"
+    what = (
+        f"node {wrong.node} answered last_seq {last_seq_of(wrong.reply)}, but the file has {in_file} of client {wrong.session}"
+    )
     hint = (
         "Count the session's messages in the file, which is right on every node and after a restart. "
         "Clients rely on last_seq to continue: `votesync start clients` fails without it."
@@ -200,7 +204,7 @@ def judge_framing(file: bytes) -> Breach | None:
             hint = "Write nothing but `Container <ID> `, `Mensagem: …` and the separator."
             if line and not line.strip(b"#"):
                 hint = f"The separator has {len(separator)} number signs, not {len(line)}."
-            return Breach(FailureStory(f"line {index + 1} of output.txt has another form", _quote_file(file, index), hint))
+            return Breach(FailureStory(f"line {index + 1} of output.txt has the wrong format", _quote_file(file, index), hint))
     if not file.endswith(SEPARATOR):
         hint = f"End each round with a line of {len(separator)} number signs. A round may be a single message."
         return Breach(FailureStory("output.txt does not end with a separator", _quote_file(file, len(lines) - 2), hint))
@@ -213,9 +217,9 @@ def _quote_file(file: bytes, first: int) -> tuple[QuotedLine, ...]:
     return tuple((f"line {number}", printable(line.decode(errors="backslashreplace"))) for number, line in shown)
 
 
-def _encoded(answer: Mapping[str, Any]) -> bytes:
+def _encode_json(answer: Mapping[str, Any]) -> bytes:
     return json.dumps(answer, separators=(",", ":")).encode()
 
 
-def _shown(data: bytes) -> str:
+def _printable_line(data: bytes) -> str:
     return printable(data.removesuffix(b"\n").decode(errors="backslashreplace"))

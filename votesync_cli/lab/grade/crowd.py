@@ -1,4 +1,4 @@
-"""What the clients of a scenario do in one phase: the manners of `scenarios.MANNERS`."""
+"""Runs the clients of one phase of a scenario, with one of the behaviors in `scenarios.BEHAVIORS`."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ TEXTS = (
 
 
 class Crowd:
-    """All clients in one phase. `acted` is set when its faults are done, `halt` when nobody is waited for any longer.
+    """All clients of one phase, each in a thread. Client i belongs to node i.
 
-    `victims` are the nodes that the faults have taken away from the others. Client i belongs to node i.
+    `faults_injected` is set once the phase's faults are in place, and `halt` when the clients have to stop.
+    `victims` are the nodes that the faults have separated from the others.
     """
 
     def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
@@ -44,11 +45,16 @@ class Crowd:
         self._phase = phase
         self._answers = [0] * len(self._clients)
         self._answers_since_fault = [0] * len(self._clients)
-        self._others_done = threading.Event()  # a slow client goes on when all others are done
-        self._pool = ThreadPoolExecutor(3 * len(clients))  # twins need two besides their client
-        manners = {"again": self._send_again, "twins": self._send_twins, "slow": self._send_slowly, "stay": self._stay}
-        behave = manners.get(phase.manner, self._send_each)
-        self._running = [self._pool.submit(behave, index, client) for index, client in enumerate(self._clients)]
+        self._others_done = threading.Event()  # a slow client continues when all others are done
+        self._pool = ThreadPoolExecutor(3 * len(clients))  # a client that sends to two nodes needs three threads
+        behaviors = {
+            "again": self._send_again,
+            "twins": self._send_twins,
+            "slow": self._send_slowly,
+            "stay": self._send_to_home_node,
+        }
+        behavior = behaviors.get(phase.manner, self._send_normally)
+        self._running = [self._pool.submit(behavior, index, client) for index, client in enumerate(self._clients)]
 
     @property
     def answers(self) -> int:
@@ -62,12 +68,12 @@ class Crowd:
         return bool(self.victims) and answering > set(self.victims)
 
     def _answering_nodes(self) -> list[int]:
-        under_way = 1 if self._phase.faults and not self._phase.first else 0  # may have been decided before the fault
-        return [node for node, answers in enumerate(self._answers_since_fault) if answers > under_way]
+        in_flight = 1 if self._phase.faults and not self._phase.first else 0  # the first may have been decided before the fault
+        return [node for node, answers in enumerate(self._answers_since_fault) if answers > in_flight]
 
     @property
     def is_done(self) -> bool:
-        """Whether all clients have all their answers, or nobody waits for them."""
+        """Whether all clients have all the answers that they need."""
         if self._phase.manner == "stay":
             return all(self._answers_since_fault[node] >= self._phase.messages for node in self._answering_nodes())
         if self._phase.manner == "slow" and all(task.done() for task in self._running[1:]):
@@ -77,39 +83,42 @@ class Crowd:
     def end(self) -> list[TrialMessage]:
         """Stop the clients, and return the messages that lack an answer.
 
-        Raises: OSError where a history could not be written.
+        Raises: OSError if a history could not be written.
         """
         self.halt.set()
-        try:  # first the clients, who may be about to send one more message from the pool
+        try:  # wait for the clients first: they may still submit a task to the pool
             unanswered = [task.result() for task in self._running]
         finally:
             self._pool.shutdown()
         return [message for index, message in enumerate(unanswered) if message is not None and not self._is_excused(index)]
 
     def _is_excused(self, index: int) -> bool:
-        """Whether a client needs no answer: in the text protocol, that of a victim cannot ask another node."""
+        """Return whether a client needs no answer: in the text protocol, a victim's client cannot try another node."""
         return index in self.victims and not isinstance(self._clients[index], JsonClient)
 
     def _count_answer(self, index: int) -> None:
         self._answers[index] += 1
-        self._answers_since_fault[index] += self.acted.is_set()
+        if self.acted.is_set():
+            self._answers_since_fault[index] += 1
 
     def _messages(self, index: int, client: TrialClient) -> Iterator[TrialMessage]:
         """Yield the messages that earlier phases left without an answer, then new ones."""
         yield from [message for message in client.messages if message.answered is None and not message.is_abandoned]
         longest = MAX_MESSAGE if isinstance(client, JsonClient) else LONGEST_TEXT_MESSAGE
         for number in count():
-            text = TEXTS[number % len(TEXTS)][:longest] if self._phase.manner == "texts" else None
-            yield client.new_message(_time_of(self._phase.manner, index, number), text)
+            text = None
+            if self._phase.manner == "texts":
+                text = TEXTS[number % len(TEXTS)][:longest]
+            yield client.new_message(_message_time(self._phase.manner, index, number), text)
 
     def _send_to_two_nodes(self, client: TrialClient, message: TrialMessage, second: int) -> bool:
         tasks = [self._pool.submit(client.deliver, message, self.halt, node) for node in (client.nodes[0], second)]
         outcomes = [task.result() for task in tasks]
         return all(outcomes)
 
-    # --- manners: each returns the message that got no answer, if there is one ---
+    # --- behaviors: each returns the message that got no answer, if there is one ---
 
-    def _send_each(self, index: int, client: TrialClient) -> TrialMessage | None:
+    def _send_normally(self, index: int, client: TrialClient) -> TrialMessage | None:
         """Send messages as long as the faults are being injected, and then as many as the phase wants."""
         left = self._phase.messages
         messages = self._messages(index, client)
@@ -118,17 +127,19 @@ class Crowd:
             message = next(messages)
             if client.deliver(message, self.halt):
                 self._count_answer(index)
-                left -= is_after_faults
+                if is_after_faults:
+                    left -= 1
             elif self.halt.is_set() or not message.is_abandoned:
                 return message
             if not self.acted.is_set():
                 self.halt.wait(FAULT_PAUSE)
         return None
 
-    def _stay(self, index: int, client: TrialClient) -> None:
-        """Keep sending to the own node. Two writers can only meet once both sides answer, so only then is there a hurry.
+    def _send_to_home_node(self, index: int, client: TrialClient) -> None:
+        """Keep sending to the home node: slowly at first, and at full speed once both sides of the fault answer.
 
-        Then the others send each message to a victim as well: if they print no critical sections, a duplicate shows the split.
+        Only then can two writers collide. From then on, the other clients also send each message to a victim, so
+        that a duplicate reveals a split even if the nodes do not log their critical sections.
         """
         for message in self._messages(index, client):
             is_busy = self.do_both_sides_answer
@@ -138,17 +149,19 @@ class Crowd:
                 is_answered = client.deliver(message, self.halt, only=client.nodes[0])
             if is_answered:
                 self._count_answer(index)
-            if message.is_rejected or self.halt.wait(0 if is_busy or not self.acted.is_set() else IDLE_PAUSE):
+            pause = 0 if is_busy or not self.acted.is_set() else IDLE_PAUSE
+            if message.is_rejected or self.halt.wait(pause):
                 return
 
     def _send_slowly(self, index: int, client: TrialClient) -> TrialMessage | None:
         if index > 0 or not isinstance(client, JsonClient):
-            return self._send_each(index, client)
+            return self._send_normally(index, client)
         message = client.new_message(time_ns() // 1000)
-        return None if client.try_node(client.nodes[0], message, self.halt, pause=self._others_done) else message
+        is_acknowledged = client.try_node(client.nodes[0], message, self.halt, pause=self._others_done)
+        return None if is_acknowledged else message
 
     def _send_again(self, index: int, client: TrialClient) -> TrialMessage | None:
-        """Send what was answered once more, to the own node and to the next one."""
+        """Send each acknowledged message again, to the home node and to the next one."""
         for message in [message for message in client.messages if message.answered is not None]:
             for node in client.nodes[:2]:
                 if not client.deliver(message, self.halt, only=node):
@@ -165,12 +178,12 @@ class Crowd:
         return None
 
 
-def _time_of(manner: str, index: int, number: int) -> int:
+def _message_time(behavior: str, index: int, number: int) -> int:
     """Return the time that client `index` gives its message `number`."""
     now = time_ns() // 1000
-    if manner == "ties":
+    if behavior == "ties":
         return 1
-    if manner == "skewed":
+    if behavior == "skewed":
         direction = -1 if number % 3 == 2 else 1
         return now + DECADE * (index % 3 - 1) * direction
     return now

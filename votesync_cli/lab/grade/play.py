@@ -25,38 +25,42 @@ from votesync_cli.lab.grade.trial import Awaited, Trial, TrialFault, TrialMessag
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
 from votesync_cli.votes.sections import is_mark_without_time, read_sections
 
-LULL = 1.0  # seconds that clients try while nobody has to answer
-SLOW_DISK = 1.0  # seconds for which the disk is slow in a phase that `stalls`
-STALL = 0.02  # seconds for which opening the shared file then takes longer
+NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
+SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`
+OPEN_DELAY = 0.02  # seconds for which opening the shared file then takes longer
 # The same while both sides of a cut answer. The side that waits for its timeouts enters only every few seconds, so the other
 # side has to be inside nearly all the time, even on a busy machine.
-SPLIT_STALL = 0.2
-IDLE = 0.5  # seconds without a message after which the links count as idle
+SPLIT_OPEN_DELAY = 0.2
+IDLE_SECONDS = 0.5  # seconds without a message after which the links count as idle
 IDLE_ATTEMPTS = 4
-ENDS = {"heal": ("partition", "cut", "delay", "drop", "dup", "reorder"), "start": ("kill", "fill-disk"), "unpause": ("pause",)}
+FAULTS_ENDED_BY = {
+    "heal": ("partition", "cut", "delay", "drop", "dup", "reorder"),
+    "start": ("kill", "fill-disk"),
+    "unpause": ("pause",),
+}
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
-MARKS_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
+ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
 _POLL = 0.01
 
 
 class TrialPlayer:
-    """Plays a scenario once, unless `stop` is set first."""
+    """Plays a scenario once. Setting `stop` ends it early."""
 
-    def __init__(self, setup: Setup, name: str, seed: int, stage: TrialCluster, stop: Event) -> None:
+    def __init__(self, setup: Setup, name: str, seed: int, trial_cluster: TrialCluster, stop: Event) -> None:
         self._setup = setup
         self._scenario = SCENARIOS[name]
         self._seed = seed
-        self._stage = stage
+        self._trial_cluster = trial_cluster
         self._stop = stop
-        self._reader = FileReader(stage.output)
+        self._reader = FileReader(trial_cluster.output)
         self._faults: list[TrialFault] = []
         self._awaited: list[Awaited] = []
-        self._clients = {node: self._create_client(node) for node in stage.addresses}
+        self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
 
     def _create_client(self, home: int) -> TrialClient:
         """Create a client whose own node is `home`; the others follow in the order of their numbers."""
-        addresses = self._stage.addresses
-        history = History(self._stage.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
+        addresses = self._trial_cluster.addresses
+        history = History(self._trial_cluster.output.parent / "history" / f"client_{home}.jsonl", f"c{home}")
         if self._setup.protocol == "text":
             return TextClient(home, addresses[home], history, self._reader)
         nodes = sorted(addresses, key=lambda node: (node < home, node))
@@ -66,80 +70,84 @@ class TrialPlayer:
     def play(self) -> Trial:
         """Play all phases, or up to the first in which an answer is missing.
 
-        Raises: VotesyncError where the cluster cannot be disturbed.
+        Raises: VotesyncError if a fault cannot be injected.
         """
         try:
-            breach = await_clients(self._stage, self._setup, lambda node: self._clients[node].connect(self._stop), self._stop)
+            breach = await_clients(
+                self._trial_cluster, self._setup, lambda node: self._clients[node].connect(self._stop), self._stop
+            )
             if breach is not None:
-                return Trial(problem=breach.story.what, hint=breach.story.hint, outputs=self._stage.outputs())
+                return Trial(problem=breach.story.what, hint=breach.story.hint, outputs=self._trial_cluster.outputs())
             for index, phase in enumerate(self._scenario.phases_for(self._seed, self._setup)):
                 has_start = index == 0 or any(words.startswith("start") for words in phase.faults)
-                self._play(phase, self._setup.timeout_after_start if has_start else self._setup.timeout)
+                self._play_phase(phase, self._setup.timeout_after_start if has_start else self._setup.timeout)
                 if self._stop.is_set() or (self._awaited and self._awaited[-1].late):
                     break
             else:  # the last writer of a round may still be about to close it
                 self._wait(lambda: self._reader.read().endswith(SEPARATOR), lambda: 0, self._setup.timeout / 5)
-            outputs = self._stage.outputs()  # before the clients leave, which many nodes answer with a traceback
+            outputs = self._trial_cluster.outputs()  # before the clients leave, which many nodes answer with a traceback
         finally:
             for client in self._clients.values():
                 client.close()
-        return replace(self._gather(), outputs=outputs)
+        return replace(self._gather_evidence(), outputs=outputs)
 
-    def _gather(self) -> Trial:
+    def _gather_evidence(self) -> Trial:
         self._reader.look()
-        self._stage.output.touch()  # where nothing was written, everything that was answered is lost
-        shift = now_mono() - time.time_ns() // 1000
-        printed = self._stage.cluster.printed()
+        self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
+        clock_offset = now_mono() - time.time_ns() // 1000
+        printed = self._trial_cluster.cluster.printed()
+        messages = [message for client in self._clients.values() for message in client.messages]
         return Trial(
-            messages=tuple(message for client in self._clients.values() for message in client.messages if message.attempts),
+            messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._faults),
             awaited=tuple(self._awaited),
             sights=tuple(self._reader.sights),
             looks=self._reader.looks,
-            report=self._stage.cluster.verify(),
-            blocks=blocks_of(self._stage.output),
-            sections=tuple(section for node, lines in printed.items() for section in read_sections(node, lines, shift)),
+            report=self._trial_cluster.cluster.verify(),
+            blocks=blocks_of(self._trial_cluster.output),
+            sections=tuple(section for node, lines in printed.items() for section in read_sections(node, lines, clock_offset)),
             wrong_last_seqs=tuple(wrong for client in self._clients.values() for wrong in client.wrong_last_seqs),
-            peer_messages=self._stage.peer_messages(),
+            peer_messages=self._trial_cluster.peer_messages(),
             protocol=self._setup.protocol,
         )
 
-    def _play(self, phase: Phase, timeout: float) -> None:
-        traffic = self._stage.peer_messages()
+    def _play_phase(self, phase: Phase, timeout: float) -> None:
+        traffic = self._trial_cluster.peer_messages()
         for client in self._clients.values():
             client.go_home()
         if phase.first:
             if phase.manner == "stay":
                 self._await_idle_links()
-            self._disturb(phase)
-        crowd = Crowd(list(self._clients.values()), phase)
+            self._inject_faults(phase)
+        group = Crowd(list(self._clients.values()), phase)
         try:
-            if phase.faults and not phase.first:  # while messages are on their way: each seed after another number of answers
+            if phase.faults and not phase.first:  # inject under load; the seed decides after how many answers
                 wanted = ((self._seed - 1) % 10 + 1) * len(self._clients)
-                self._wait(lambda: crowd.answers >= wanted or crowd.is_done, lambda: crowd.answers, timeout)
-                self._disturb(phase)
-            crowd.victims = self._victims()
-            crowd.acted.set()
-            self._await_crowd(crowd, phase, timeout)
+                self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
+                self._inject_faults(phase)
+            group.victims = self._victims()
+            group.acted.set()
+            self._await_client_group(group, phase, timeout)
         finally:
-            late = crowd.end()
-        if phase.proves:  # an answer is worth something once its message is in the file
+            late = group.end()
+        if phase.proves:  # an answer counts only once its message is in the file
             if not late:
                 self._wait(lambda: not self._unwritten(), lambda: len(self._unwritten()), timeout)
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
-            self._awaited.append(Awaited(phase.proves, crowd.answers + len(late), now_mono(), timeout, keys))
+            self._awaited.append(Awaited(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
         self._reader.look()
-        if traffic is not None and self._stage.peer_messages() == traffic:  # links that nobody uses cannot be disturbed
-            self._faults = [replace(fault, hit=fault.hit and fault.verb not in ENDS["heal"]) for fault in self._faults]
+        if traffic is not None and self._trial_cluster.peer_messages() == traffic:  # a fault on an unused link has no effect
+            link_faults = FAULTS_ENDED_BY["heal"]
+            self._faults = [replace(fault, hit=False) if fault.verb in link_faults else fault for fault in self._faults]
 
-    def _await_crowd(self, crowd: Crowd, phase: Phase, timeout: float) -> None:
+    def _await_client_group(self, group: Crowd, phase: Phase, timeout: float) -> None:
         if phase.manner == "stay":
-            # A lock splits when the nodes have given up on each other, which may take the whole timeout.
-            self._wait(lambda: crowd.do_both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
-            self._stall(crowd, self._setup.timeout / 2 if crowd.do_both_sides_answer else 0, SPLIT_STALL)
+            # A distributed lock splits once the nodes give up on each other, which may take the whole timeout.
+            self._wait(lambda: group.do_both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
+            self._stall_disk(group, self._setup.timeout / 2 if group.do_both_sides_answer else 0, SPLIT_OPEN_DELAY)
             return
-        self._stall(crowd, SLOW_DISK if phase.stalls else 0, STALL)
-        self._wait(lambda: crowd.is_done, lambda: crowd.answers, timeout if phase.proves else LULL)
+        self._stall_disk(group, SLOW_DISK_SECONDS if phase.stalls else 0, OPEN_DELAY)
+        self._wait(lambda: group.is_done, lambda: group.answers, timeout if phase.proves else NO_ANSWER_WAIT)
 
     def _await_idle_links(self) -> None:
         """Wait until the nodes stop talking, or give up on those that always do.
@@ -147,53 +155,58 @@ class TrialPlayer:
         A partition that cuts off the release of a lock stops one side for good, and then the lock cannot split.
         """
         for _ in range(IDLE_ATTEMPTS):
-            before = self._stage.peer_messages()
-            if before is None or self._stop.wait(IDLE) or self._stage.peer_messages() == before:
+            before = self._trial_cluster.peer_messages()
+            if before is None or self._stop.wait(IDLE_SECONDS) or self._trial_cluster.peer_messages() == before:
                 return
 
-    def _stall(self, crowd: Crowd, seconds: float, delay: float) -> None:
-        """Keep the disk slow for so many seconds, or until the clients are done."""
+    def _stall_disk(self, group: Crowd, seconds: float, delay: float) -> None:
+        """Keep the disk slow for `seconds`, or until the clients are done. Opening the file takes `delay` longer."""
         until = time.monotonic() + seconds
-        while time.monotonic() < until and not crowd.is_done and not self._stop.wait(_POLL / 5):
-            self._stage.stall_file(delay)
+        while time.monotonic() < until and not group.is_done and not self._stop.wait(_POLL / 5):
+            self._trial_cluster.stall_file(delay)
 
     def _victims(self) -> set[int]:
         """Return the nodes that are dead, paused or cut off now."""
-        return {node for fault in self._faults if fault.ended is None for node in fault.victims}
+        active = [fault for fault in self._faults if fault.ended is None]
+        return {node for fault in active for node in fault.victims}
 
     def _unwritten(self) -> list[TrialMessage]:
-        """The messages that were answered and are not in the file."""
+        """Return the acknowledged messages that are not in the file."""
         excused = self._victims() if self._setup.protocol == "text" else set()  # they may still hold a message
-        messages = (message for node, client in self._clients.items() if node not in excused for message in client.messages)
-        return self._reader.missing(message for message in messages if message.answered is not None)
+        answered = []
+        for node, client in self._clients.items():
+            if node not in excused:
+                answered += [message for message in client.messages if message.answered is not None]
+        return self._reader.missing(answered)
 
     def _wait(
         self, is_done: Callable[[], bool], progress: Callable[[], int], seconds: float, *, is_extensible: bool = True
     ) -> None:
-        """Wait until something is done, or there is no progress for so many seconds, extended on a busy machine."""
-        lag = self._stage.lag if is_extensible else lambda: 0.0
+        """Wait until `is_done()`, or until `progress()` has not changed for `seconds`. A busy machine extends that time."""
+        lag = self._trial_cluster.lag if is_extensible else lambda: 0.0
         before = progress()
         deadline = Deadline(seconds, lag)
         while not is_done() and not self._stop.wait(_POLL):
-            if (now := progress()) != before:
-                before = now
+            current = progress()
+            if current != before:
+                before = current
                 deadline = Deadline(seconds, lag)
             elif deadline.has_passed():
                 return
 
-    def _disturb(self, phase: Phase) -> None:
+    def _inject_faults(self, phase: Phase) -> None:
         for words in phase.faults:
             began = now_mono()
-            verb = words.split()[0]
-            if verb == "start":  # only in phases that begin with their faults, so no client is running
+            command = words.split()[0]
+            if command == "start":  # only in phases that begin with their faults, so no client is running
                 for client in self._clients.values():
                     client.close_ended_connections()
-            done = self._stage.do(words)
-            if verb in ENDS:
-                over = [fault for fault in self._faults if fault.ended is None and fault.verb in ENDS[verb]]
-                self._faults = [replace(fault, ended=now_mono()) if fault in over else fault for fault in self._faults]
+            done = self._trial_cluster.do(words)
+            if command in FAULTS_ENDED_BY:
+                ended = [fault for fault in self._faults if fault.ended is None and fault.verb in FAULTS_ENDED_BY[command]]
+                self._faults = [replace(fault, ended=now_mono()) if fault in ended else fault for fault in self._faults]
             else:
-                self._faults.append(TrialFault(verb, done.text or words, began, hit=bool(done.text), victims=done.victims))
+                self._faults.append(TrialFault(command, done.text or words, began, hit=bool(done.text), victims=done.victims))
 
 
 def play_scenario(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore | None = None) -> Played:
@@ -202,36 +215,37 @@ def play_scenario(setup: Setup, name: str, seed: int, stop: Event, runs: RunStor
     Raises: VotesyncError.
     """
     for _ in range(2):
-        with contextlib.suppress(EnvironmentFault):  # such as a port that was taken while its node was down: not its fault
+        with contextlib.suppress(EnvironmentFault):  # not the node's fault, such as a port taken while it was down
             return _play_once(setup, name, seed, stop, runs)
     return _play_once(setup, name, seed, stop, runs)
 
 
 def _play_once(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore | None) -> Played:
     began = time.monotonic()
-    stage = TrialCluster(setup, seed)
+    trial_cluster = TrialCluster(setup, seed)
     try:
-        trial = TrialPlayer(setup, name, seed, stage, stop).play()
+        trial = TrialPlayer(setup, name, seed, trial_cluster, stop).play()
         played = Played(
             scenario=name,
             seed=seed,
             findings=judge(trial),
             seconds=time.monotonic() - began,
-            is_stuck=trial.is_stuck or stage.has_waited_for_ports,
+            is_stuck=trial.is_stuck or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             breaches=tuple(judge_last_seq(wrong).story for wrong in trial.wrong_last_seqs[:1]),
-            notes=_notes(trial, stage),
+            notes=_notes(trial, trial_cluster),
         )
         if runs is not None and played.broken and not stop.is_set():
-            return replace(played, run=runs.record(stage.cluster, trial.report, played.broken))
+            return replace(played, run=runs.record(trial_cluster.cluster, trial.report, played.broken))
         return played
     finally:
-        stage.cluster.close(keep=False)
+        trial_cluster.cluster.close(keep=False)
 
 
-def _notes(trial: Trial, stage: TrialCluster) -> tuple[str, ...]:
-    notes = [PORTS_NOTE] if stage.has_waited_for_ports else []
-    if not trial.sections and any(is_mark_without_time(line) for output in trial.outputs.values() for line in output.lines):
-        notes.append(MARKS_NOTE)
+def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
+    notes = [PORTS_NOTE] if trial_cluster.has_waited_for_ports else []
+    lines = (line for output in trial.outputs.values() for line in output.lines)
+    if not trial.sections and any(map(is_mark_without_time, lines)):
+        notes.append(ENTER_LEAVE_NOTE)
     return tuple(notes)

@@ -1,16 +1,25 @@
-"""The promises that a node is graded by: votesync's own, and two that are taken for granted until they are broken."""
+"""The promises that a node is graded by: those of `verify`, and two about getting answers."""
 
 from __future__ import annotations
 
 from votesync_cli.verify import promises
 
-ANSWERED, LOSS, DOUBLE, INVENTED, ORDER, TIME = "answered", "no-loss", "no-duplicate", "no-invention", "order", "real-time"
-WRITER, PREFIX, MINORITY, CLOCKS, RECOVERY = "one-writer", "prefix", "minority", "clocks", "recovery"
+ANSWERED = "answered"
+LOSS = "no-loss"
+DOUBLE = "no-duplicate"
+INVENTED = "no-invention"
+ORDER = "order"
+TIME = "real-time"
+WRITER = "one-writer"
+PREFIX = "prefix"
+MINORITY = "minority"
+CLOCKS = "clocks"
+RECOVERY = "recovery"
 
 PROMISES = {
     ANSWERED: "Every message is answered",
     **promises.PROMISES,
-    RECOVERY: "After a fault, all is well again",
+    RECOVERY: "The cluster recovers after a fault",
 }
 
 # Programs find the suites of a JUnit file by these names, so they stay as they were released.
@@ -20,6 +29,7 @@ SUITE_NAMES = PROMISES | {
     INVENTED: "Nothing in it was invented",
     ORDER: "Whole blocks, in rounds sorted by time",
     TIME: "What was answered first comes first",
+    RECOVERY: "After a fault, all is well again",
 }
 
 # The rules of `verify` behind a promise; the first is the one that proves it.

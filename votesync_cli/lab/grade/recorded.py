@@ -19,7 +19,7 @@ from votesync_cli.verify.verdict import Report
 
 
 class RunStore:
-    """Holds every failing run in `scratch` until it is known which are the smallest. Its methods fail only with a note."""
+    """Holds every failing run in `scratch` until the smallest ones are known. On an error, its methods only print a note."""
 
     def __init__(self, scratch: Path) -> None:
         self._scratch = scratch
@@ -50,10 +50,11 @@ def _paths(runs: Iterable[Played]) -> list[Path]:
 
 
 def _move_run(source: Path, runs: Path) -> Path:
-    """Move a run, under a name that is free. Raises: EnvironmentFault, OSError."""
+    """Copy a run into `runs` under an unused name, and return its directory. Raises: EnvironmentFault, OSError."""
     target = store.make(runs, store.now())
     shutil.copytree(source, target, dirs_exist_ok=True)
-    if (run := store.read_run(target)) is not None:
+    run = store.read_run(target)
+    if run is not None:
         store.write_run(run)  # run.json repeats the name of its directory
     for path in target.rglob("*"):
         project_files.give(path)

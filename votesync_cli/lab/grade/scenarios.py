@@ -1,7 +1,7 @@
-"""The scenarios of `votesync grade`, from calm to cruel. Pure data.
+"""The scenarios of `votesync grade`, from the easiest to the hardest. Data only.
 
-The faults are in the words of the command line. `$one` and `$two` stand for two nodes, `$others` for all but `$one`, and
-`$each` for all nodes, each on its own. Every node is `$one` in one seed, whichever of them leads.
+Faults use the syntax of the command line. `$one` and `$two` stand for two nodes, `$others` for all but `$one`, and
+`$each` for every node on its own. Each node is `$one` for one seed, so the leader is hit whichever node it is.
 """
 
 from __future__ import annotations
@@ -18,10 +18,11 @@ LEVELS = ("calm", "rough", "cruel")
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """Every client sends `messages`, one after the other; as soon as some are answered, `faults` are done.
+    """One phase of a scenario: every client sends `messages` messages, and once some are answered, `faults` are injected.
 
-    `proves` is the promise that is kept if all are answered; "" where nobody has to answer. `manner` is how the clients
-    behave, one of `MANNERS`. `first`: the faults are done before anything is sent. `stalls`: the disk is slow for a while.
+    `proves` is the promise that is kept if all are answered, or "" if no answers are required. `behavior` is a key
+    of `BEHAVIORS`. With `faults_first`, the faults are injected before anything is sent. With `stalls`, the disk is
+    slow for a while.
     """
 
     faults: tuple[str, ...] = ()
@@ -64,18 +65,19 @@ class Scenario:
         return range(1, (setup.nodes if has_victim else self.seeds) + 1)
 
     def is_playable(self, setup: Setup) -> bool:
-        """Whether the node's protocol can express what the scenario is about."""
+        """Return whether the node's protocol can express what the scenario is about."""
         return setup.protocol == "json" or not self.needs_json
 
     def phases_for(self, seed: int, setup: Setup) -> tuple[Phase, ...]:
-        """Return the phases that the node's protocol can express, with the victims of this seed."""
+        """Return the phases that the node's protocol can express, with the victims of this seed filled in."""
         nodes = [str((seed - 1 + offset) % setup.nodes) for offset in range(setup.nodes)]
         names = {"one": nodes[0], "two": nodes[1], "others": ",".join(nodes[1:]), "each": "/".join(nodes)}
-        return tuple(
-            replace(phase, faults=tuple(Template(fault).substitute(names) for fault in phase.faults))
-            for phase in self.phases
-            if setup.protocol == "json" or phase.manner != "again"
-        )
+        phases = []
+        for phase in self.phases:
+            if setup.protocol == "json" or phase.manner != "again":
+                faults = tuple(Template(fault).substitute(names) for fault in phase.faults)
+                phases.append(replace(phase, faults=faults))
+        return tuple(phases)
 
 
 WELL = Phase(("heal", "start all"), proves=RECOVERY, first=True)
@@ -87,7 +89,7 @@ SCENARIOS = {
     "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),)),
     "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, manner="texts"),), 1),
     "slow-client": Scenario(
-        "calm", "One client stops in the middle of a line, and the others go on.", (Phase(manner="slow"),), needs_json=True
+        "calm", "One client stops in the middle of a line, while the others continue.", (Phase(manner="slow"),), needs_json=True
     ),
     "equal-times": Scenario(
         "calm",
@@ -96,10 +98,13 @@ SCENARIOS = {
     ),
     "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, manner="skewed"),)),
     "retry": Scenario(
-        "rough", "Clients send again what is in the file already.", (Phase(), Phase(manner="again")), needs_json=True
+        "rough", "Clients resend messages that are already in the file.", (Phase(), Phase(manner="again")), needs_json=True
     ),
     "twins": Scenario(
-        "rough", "Each message comes to two nodes at once.", (Phase(manner="twins", messages=40, stalls=True),), needs_json=True
+        "rough",
+        "Each message is sent to two nodes at once.",
+        (Phase(manner="twins", messages=40, stalls=True),),
+        needs_json=True,
     ),
     "late-node": Scenario(
         "rough",
@@ -118,17 +123,17 @@ SCENARIOS = {
     ),
     "frozen-node": Scenario(
         "rough",
-        "A node is paused while it is at work, and wakes up when the others have gone on without it.",
+        "A node is paused under load, and resumes after the others have continued without it.",
         (Phase(("pause $one",), proves=MINORITY), Phase(("unpause $one",), proves=RECOVERY)),
     ),
     "restart": Scenario(
         "cruel",
-        "All nodes are killed at once and start again; then clients send again what was answered before.",
+        "All nodes are killed at once and start again; then clients resend messages that were acknowledged.",
         (Phase(("kill all",), proves=""), WELL, Phase(proves=RECOVERY, manner="again")),
     ),
     "full-disk": Scenario(
         "cruel",
-        "The disk is full in the middle of a line; later, the nodes start again with enough room.",
+        "The disk is full in the middle of a line; later, the nodes start again with enough space.",
         (Phase(), Phase(("fill-disk 40",), proves=""), Phase(("kill all", "start all"), proves=RECOVERY, first=True)),
     ),
     "minority-cut": Scenario(
@@ -149,16 +154,18 @@ SCENARIOS = {
     ),
     "one-way": Scenario(
         "cruel",
-        "A node hears another one, but is not heard by it.",
+        "A link between two nodes works in only one direction.",
         (Phase(("cut $one:$two",), proves=MINORITY), SPLIT, WELL),
     ),
     "loss": Scenario("cruel", "One in five messages between the nodes is lost.", (Phase(("drop all 20%",), first=True), WELL)),
-    "duplicates": Scenario("cruel", "Half of what the nodes say comes twice.", (Phase(("dup all 50%",), first=True), WELL)),
-    "reordering": Scenario("cruel", "What the nodes say comes out of order.", (Phase(("reorder all 50%",), first=True), WELL)),
+    "duplicates": Scenario("cruel", "Half of the nodes' messages arrive twice.", (Phase(("dup all 50%",), first=True), WELL)),
+    "reordering": Scenario(
+        "cruel", "The nodes' messages arrive out of order.", (Phase(("reorder all 50%",), first=True), WELL)
+    ),
 }
 
 
 def scenarios_up_to(level: str | None) -> Iterator[str]:
-    """The names of the scenarios up to a level; None: all."""
-    most = LEVELS[-1] if level is None else level
-    yield from (name for name, scenario in SCENARIOS.items() if LEVELS.index(scenario.level) <= LEVELS.index(most))
+    """Yield the names of the scenarios up to a level, or of all if it is None."""
+    highest = LEVELS[-1] if level is None else level
+    yield from (name for name, scenario in SCENARIOS.items() if LEVELS.index(scenario.level) <= LEVELS.index(highest))

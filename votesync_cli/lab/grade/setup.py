@@ -1,4 +1,4 @@
-"""What is graded and how: the options of `grade`, and what the contract check has learned about the node. Pure."""
+"""What is graded and how: the options of `grade`, and what the contract check has learned about the node. No I/O."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ Protocol = Literal["json", "text"]
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """`command` starts a node (None: votesync's own). All durations are in seconds.
+    """The settings of a grading. `command` starts a node (None: votesync's own). All durations are in seconds.
 
-    `timeout` is how long the clients wait without any answer. `startup` is how long the nodes took from their start to their
-    first acknowledgements, and `answer_time` how long one acknowledgement took.
+    `timeout` is how long the clients wait without any answer. `startup` is how long the nodes took from their start
+    to their first acknowledgements, and `answer_time` how long one acknowledgement took.
     """
 
     command: str | None = None

@@ -1,4 +1,4 @@
-"""The cluster that a scenario is played on: `Cluster`, in the words of the scenarios."""
+"""The cluster that a scenario is played on, with the faults that scenarios can inject into it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "
 
 
 class Disturbance(NamedTuple):
-    """What was done to the cluster ("" if it had no effect), and the nodes that it took away from the others."""
+    """A description of an injected fault ("" if it had no effect), and the nodes that it separated from the others."""
 
     text: str
     victims: tuple[int, ...] = ()
@@ -64,22 +64,22 @@ class TrialCluster:
         raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
 
     def do(self, words: str) -> Disturbance:
-        """Do something to the cluster, in the words of the command line.
+        """Inject or end a fault, given in the syntax of the command line.
 
         Raises: VotesyncError.
         """
-        verb, *rest = words.split()
-        if verb in _REQUIRED_STATE:
-            return self._act(verb, rest[0])
-        if verb == "fill-disk":
+        command, *rest = words.split()
+        if command in _REQUIRED_STATE:
+            return self._apply_action(command, rest[0])
+        if command == "fill-disk":
             return Disturbance(self._fill_disk(int(rest[0])))
         try:
-            done = self.cluster.heal() if verb == "heal" else self.cluster.fault(words, seed=self._seed)
+            done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seed=self._seed)
         except CommandFailed:
-            if any(row["state"] == "running" for row in self._nodes()):
+            if any(row["state"] == "running" for row in self._refresh_nodes()):
                 raise
             return Disturbance("")  # all nodes have crashed, which the missing answers will show
-        return Disturbance(done.text if done.applied else "", _cut_off(verb, rest))
+        return Disturbance(done.text if done.applied else "", _isolated_nodes(command, rest))
 
     def peer_messages(self) -> int | None:
         """Count the messages that the nodes have sent each other; None for votesync's own, which have no links to ask."""
@@ -89,7 +89,7 @@ class TrialCluster:
 
     def exit_codes(self) -> Mapping[int, int]:
         """Return the exit codes of the nodes that have ended by themselves so far."""
-        self._nodes()
+        self._refresh_nodes()
         return self._exit_codes
 
     def outputs(self) -> dict[int, NodeOutput]:
@@ -104,7 +104,7 @@ class TrialCluster:
         return unexpected_ports(self._pids[node]) if node in self._pids else []
 
     def lag(self) -> float:
-        """How many seconds the running nodes have waited for a processor until now; 0 if the system does not tell."""
+        """Return how many seconds the running nodes have waited for a processor so far, or 0 if the system does not tell."""
         waited = 0
         for pid in self._pids.values():
             with contextlib.suppress(OSError):  # a process that has just ended
@@ -129,27 +129,27 @@ class TrialCluster:
             finally:
                 fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
 
-    def _act(self, verb: str, which: str) -> Disturbance:
+    def _apply_action(self, command: str, selector: str) -> Disturbance:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
-        meant = self._select(which)
-        nodes = self._in_state(_REQUIRED_STATE[verb], meant)
+        selected = self._select(selector)
+        nodes = self._in_state(_REQUIRED_STATE[command], selected)
         if not nodes:
-            return Disturbance("", tuple(meant))
-        if verb == "start":
+            return Disturbance("", tuple(selected))
+        if command == "start":
             self._start(nodes)
         else:
-            self._signal(verb, nodes)
-        self._nodes()
-        return Disturbance(f"{verb} {' '.join(map(str, nodes))}", tuple(meant))
+            self._signal(command, nodes)
+        self._refresh_nodes()
+        return Disturbance(f"{command} {' '.join(map(str, nodes))}", tuple(selected))
 
-    def _signal(self, verb: str, nodes: Sequence[int]) -> None:
+    def _signal(self, command: str, nodes: Sequence[int]) -> None:
         try:
-            getattr(self.cluster, verb)(*nodes)
+            getattr(self.cluster, command)(*nodes)
         except CommandFailed:
-            if self._in_state(_REQUIRED_STATE[verb], nodes):
+            if self._in_state(_REQUIRED_STATE[command], nodes):
                 raise
             # Otherwise a node has crashed at the same moment.
-        if verb == "kill":
+        if command == "kill":
             self._killed.update(nodes)
 
     def _start(self, nodes: Sequence[int]) -> None:
@@ -157,7 +157,8 @@ class TrialCluster:
         deadline = time.monotonic() + TIME_WAIT_LIMIT
         for attempt, _ in enumerate(ticks(TIME_WAIT_LIMIT + 1, 1.0)):
             try:
-                self.cluster.start(*self._in_state("exited", nodes) or nodes)
+                exited = self._in_state("exited", nodes)
+                self.cluster.start(*(exited or nodes))
                 break
             except EnvironmentFault:
                 if not (self._has_links and self.cluster.is_local) or time.monotonic() > deadline:
@@ -167,15 +168,15 @@ class TrialCluster:
                 say(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
         self._killed.difference_update(nodes)
 
-    def _select(self, which: str) -> list[int]:
-        if which == "all":
+    def _select(self, selector: str) -> list[int]:
+        if selector == "all":
             return list(self.addresses)
-        return [self._writer() if which == "writer" else int(which)]
+        return [self._last_writer() if selector == "writer" else int(selector)]
 
     def _in_state(self, state: str, nodes: Sequence[int]) -> list[int]:
-        return [row["id"] for row in self._nodes() if row["state"] == state and row["id"] in nodes]
+        return [row["id"] for row in self._refresh_nodes() if row["state"] == state and row["id"] in nodes]
 
-    def _nodes(self) -> Sequence[Mapping[str, Any]]:
+    def _refresh_nodes(self) -> Sequence[Mapping[str, Any]]:
         """Return the nodes as they are now, and remember their processes and exit codes."""
         nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
         self._pids = {row["id"]: row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"}
@@ -184,15 +185,15 @@ class TrialCluster:
                 self._exit_codes[row["id"]] = row["exit_code"]
         return nodes
 
-    def _writer(self) -> int:
-        """The node that wrote last."""
+    def _last_writer(self) -> int:
+        """Return the node that wrote last."""
         data = self.output.read_bytes() if self.output.exists() else b""
         writers = [node for _, node, _ in find_blocks(data) if node in self.addresses]
         return writers[-1] if writers else 0
 
-    def _fill_disk(self, room: int) -> str:
-        """Let no node write further than `room` bytes behind the end of the shared file, as on a disk that is full then."""
-        self._nodes()
+    def _fill_disk(self, free_bytes: int) -> str:
+        """Simulate a full disk: let no node write more than `free_bytes` past the current end of the shared file."""
+        self._refresh_nodes()
         if sys.platform != "linux" or not self._pids:
             return ""
         import resource
@@ -201,8 +202,8 @@ class TrialCluster:
         for pid in self._pids.values():
             with contextlib.suppress(ProcessLookupError):
                 _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + room, hard_limit))
-        return f"the disk is full {room} bytes behind the end of the file"
+                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))
+        return f"the disk is full {free_bytes} bytes past the end of the file"
 
 
 def _waiting_time(schedstat: Path) -> int:
@@ -213,9 +214,9 @@ def _waiting_time(schedstat: Path) -> int:
         return 0
 
 
-def _cut_off(verb: str, arguments: Iterable[str]) -> tuple[int, ...]:
+def _isolated_nodes(command: str, arguments: Iterable[str]) -> tuple[int, ...]:
     """Return the first side of a partition, or both ends of a cut link."""
-    if verb not in ("partition", "cut"):
+    if command not in ("partition", "cut"):
         return ()
     first_side = "".join(arguments).partition("/")[0]
     return tuple(int(node) for node in re.findall(r"\d+", first_side))

@@ -1,4 +1,4 @@
-"""A counterexample in words: what was sent, answered and expected, what the file holds, and what the nodes printed."""
+"""Describes a counterexample: what was sent, answered and expected, what the file contains, and what the nodes printed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MAX_REPLIES = 2
 
 @dataclass(frozen=True, slots=True)
 class FailureStory:
-    """`what` is wrong, the lines that show it, each with what kind of line it is, and a `hint` at the solution.
+    """A counterexample: `what` is wrong, the labeled `lines` that show it, and a `hint` at the solution.
 
     `moment` is when it went wrong, and `subject` the line or message to ask `votesync explain` about.
     """
@@ -35,7 +35,7 @@ class FailureStory:
     subject: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """For `--json`."""
+        """Return it as an object for `--json`."""
         hint = {"hint": self.hint} if self.hint else {}
         return {"what": self.what, "lines": [{"kind": kind, "text": text} for kind, text in self.lines], **hint}
 
@@ -55,18 +55,18 @@ def tell_story(
     expected: str,
     until: int | None = None,
 ) -> FailureStory:
-    """Tell what happened to these messages, in order of time, and what the file has of them and at these places."""
+    """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file."""
     steps = [step for message in messages for step in _steps_of(message)]
     start = min((step.moment for step in steps), default=0)
     end = until or max((step.moment for step in steps), default=2**63)
-    held = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
-    missing = [message for message in messages if not any(_is_about(place, message) for place in held)]
-    shown = sorted({*held, *(place for place in places if not place.source)}, key=lambda place: place.line)
+    in_file = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
+    missing = [message for message in messages if not any(_is_about(place, message) for place in in_file)]
+    shown = sorted({*in_file, *(place for place in places if not place.source)}, key=lambda place: place.line)
     nodes = [node for message in messages for _, node in message.attempts]
     lines = (
         *_timed_lines(trial, [*steps, *_fault_steps(trial, start, end)]),
-        *_numbered(shown),
-        *(("file", f"nothing of message {message.seq} of client {message.session}") for message in missing),
+        *_numbered_lines(shown),
+        *(("file", f"no block for message {message.seq} of client {message.session}") for message in missing),
         ("expected", expected),
         *quote_output(trial.outputs, nodes or trial.outputs),
     )
@@ -77,7 +77,7 @@ def tell_story(
 
 
 def tell_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureStory:
-    """Tell how two nodes were in the critical section at once; it happened `count` times."""
+    """Describe how two nodes were in the critical section at once. It happened `count` times in all."""
     steps = []
     for section in overlap:
         steps.append(_Step(section.start, "enter", f"node {section.node}"))
@@ -90,7 +90,9 @@ def tell_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureStory:
         ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
         *quote_output(trial.outputs, nodes),
     )
-    what = overlap.text if count == 1 else f"{overlap.text} (the first of {count:,} overlaps)"
+    what = overlap.text
+    if count != 1:
+        what += f" (the first of {count:,} overlaps)"
     waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))
     subject = next((f"{message.session}:{message.seq}" for message in waiting), "")
     return FailureStory(_with_failure(trial, what, nodes), lines, "", moment, subject)
@@ -118,25 +120,25 @@ def _timed_lines(trial: Trial, steps: Iterable[_Step], digits: int = 2) -> list[
     return [(step.kind, f"{(step.moment - start) / 1e6:.{digits}f} s  {step.text}") for step in sorted(steps)]
 
 
-def _numbered(places: Iterable[Place]) -> Iterator[QuotedLine]:
+def _numbered_lines(places: Iterable[Place]) -> Iterator[QuotedLine]:
     """Yield the lines of these places with their numbers."""
     for place in places:
         for number, line in enumerate(place.text.split("\n"), place.line):
-            yield (f"line {number}" if number else "file"), _shortened(line, LINE_LENGTH)
+            yield (f"line {number}" if number else "file"), _shorten(line, LINE_LENGTH)
 
 
-def _shortened(text: str, length: int) -> str:
+def _shorten(text: str, length: int) -> str:
     return text if len(text) <= length else f"{text[:length]}…"
 
 
 def session_of(place: Place) -> str:
-    """The session of a block; "" if it has another form."""
+    """Return the session of a block, or "" if the block is malformed."""
     body = parse_body(place.text.partition(BODY_START.decode())[2])
     return body.session if body is not None else ""
 
 
 def concerned(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
-    """The messages that places of the file or of a history are about."""
+    """Return the messages that these lines of the file or of a history refer to."""
     involved = list(places)
     return [message for message in trial.messages if any(_is_about(place, message) for place in involved)]
 
@@ -151,7 +153,7 @@ def _is_about(place: Place, message: TrialMessage) -> bool:
 def _steps_of(message: TrialMessage) -> Iterator[_Step]:
     """Yield the first times that a message was sent, and the answers."""
     for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
-        detail = " again" if number else f': "{_shortened(message.text, TEXT_LENGTH)}", time {message.time}'
+        detail = " again" if number else f': "{_shorten(message.text, TEXT_LENGTH)}", time {message.time}'
         if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
             detail += f" (and {len(message.sent) - MAX_SENT} more times)"
         yield _Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
@@ -169,4 +171,4 @@ def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[_Step]:
     for fault in active or [fault for fault in trial.faults if fault.began < start][-1:]:
         yield _Step(fault.began, "fault", fault.what)
         if fault.ended is not None and fault.ended <= end:
-            yield _Step(fault.ended, "fault", f"{fault.what}: over")
+            yield _Step(fault.ended, "fault", f"{fault.what}: ended")

@@ -1,4 +1,4 @@
-"""What one run of a scenario left behind, as the judge gets it. Pure data; moments are microseconds of one monotonic clock."""
+"""The evidence of one run of a scenario, as the judge gets it. Moments are microseconds of one monotonic clock."""
 
 from __future__ import annotations
 
@@ -35,10 +35,11 @@ class WrongLastSeq(NamedTuple):
 
 @dataclass(slots=True)
 class TrialMessage:
-    """A message and all that its client did about it.
+    """A message and all attempts to send it.
 
-    `sent` has a moment and a node for each time that it was sent. `answered`: when a node first said that it is in the file,
-    and `answerer`, which one. `replies` are the other answers, and `silences` the attempts that ended without any.
+    `sent` has a moment and a node for each time that it was sent. `answered` is when a node first acknowledged it,
+    and `answerer` is that node. `replies` are the other answers, and `silences` the attempts that ended without
+    any.
     """
 
     session: str
@@ -50,7 +51,7 @@ class TrialMessage:
     answerer: int | None = None
     replies: list[Reply] = field(default_factory=list)
     silences: list[Reply] = field(default_factory=list)
-    is_rejected: bool = False  # it got an answer after which there is no use in sending it again
+    is_rejected: bool = False  # it got an error that a retry cannot fix
     is_abandoned: bool = False  # it got no answer, and the protocol does not allow sending it again
 
     @property
@@ -71,10 +72,10 @@ class TrialMessage:
 
 @dataclass(frozen=True, slots=True)
 class TrialFault:
-    """What was done to the cluster, by which verb; `ended` is None where it lasted to the end.
+    """A fault that was injected with `command`. `ended` is None if it lasted until the end of the run.
 
-    `hit`: whether there was anything that it could disturb, such as a message on the link that was cut. `victims` are the
-    nodes that cannot be expected to answer their clients meanwhile.
+    `had_effect` is whether there was anything to disturb, such as a message on the link that was cut. `victims` are
+    the nodes that cannot be expected to answer their clients meanwhile.
     """
 
     verb: str
@@ -85,15 +86,16 @@ class TrialFault:
     victims: tuple[int, ...] = ()
 
     def is_active(self, start: int, end: int) -> bool:
-        """Whether it was active at some time between two moments."""
+        """Return whether it was active at some time between two moments."""
         return self.began <= end and (self.ended is None or self.ended >= start)
 
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """So many `messages` had to be answered, which proves the promise `proves`; `late` are those that were not.
+    """The outcome of a phase in which `messages` messages had to be answered to keep the promise `proves`.
 
-    They are named by session and number. `until` is the moment when the clients gave up, `patience` seconds after the faults.
+    `late` has the session and number of those that were not. `until` is the moment when the clients gave up,
+    `patience` seconds after the faults.
     """
 
     proves: str
@@ -105,7 +107,7 @@ class Awaited:
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """What a reader of the file saw that must not be: `message` was answered before it stood there, or text vanished."""
+    """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text vanished."""
 
     promise: str
     what: str
@@ -114,7 +116,7 @@ class Sight:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One run of a scenario. `problem` says why it could not begin, and `hint` what helps."""
+    """The evidence of one run of a scenario. If it could not begin, `problem` says why and `hint` what to do."""
 
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
@@ -122,7 +124,7 @@ class Trial:
     sights: tuple[Sight, ...] = ()
     looks: int = 0  # how often the reader found new text
     report: Report | None = None
-    blocks: tuple[Place, ...] = ()  # all that the file holds in the end
+    blocks: tuple[Place, ...] = ()  # the final content of the file
     problem: str = ""
     hint: str = ""
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
@@ -133,12 +135,12 @@ class Trial:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether somebody waited in vain."""
+        """Whether the run could not begin, or a client never got its answer."""
         return bool(self.problem) or any(awaited.late for awaited in self.awaited)
 
 
 def blocks_of(output: Path) -> tuple[Place, ...]:
-    """All blocks of a file. Raises: OSError."""
+    """Return all blocks of a file. Raises: OSError."""
     with output.open("rb") as stream:
-        runs = [piece for piece in read_blocks(stream) if isinstance(piece, BlockBatch)]
-    return tuple(place_of(run, place) for run in runs for place in range(len(run)))
+        batches = [item for item in read_blocks(stream) if isinstance(item, BlockBatch)]
+    return tuple(place_of(batch, index) for batch in batches for index in range(len(batch)))

@@ -1,4 +1,4 @@
-"""`votesync grade`: check the contract, play the scenarios on clusters of anybody's node, and print the score card."""
+"""`votesync grade`: check the contract, play the scenarios on clusters of a custom node, and print the score card."""
 
 from __future__ import annotations
 
@@ -38,23 +38,24 @@ MAX_REPEAT = 1000
 CommandArgument = Annotated[
     list[str] | None,
     typer.Argument(
-        metavar="[COMMAND]", help="What starts a node of yours, in quotes if it has options; default: votesync's own node."
+        metavar="[COMMAND]", help="Command that starts your node, in quotes if it has options; default: votesync's own node."
     ),
 ]
 LevelOption = Annotated[
     Literal["calm", "rough", "cruel"] | None,
-    typer.Option(help="Scenarios up to this level: nothing fails (calm), a node does (rough), more does (cruel)."),
+    typer.Option(help="Play scenarios up to this level: no failures (calm), one node fails (rough), or worse (cruel)."),
 ]
 ScenarioOption = Annotated[
-    str | None, typer.Option(metavar="NAME", help="Only this one.", autocompletion=completions.listed(*SCENARIOS))
+    str | None, typer.Option(metavar="NAME", help="Play only this scenario.", autocompletion=completions.listed(*SCENARIOS))
 ]
-SeedOption = Annotated[int | None, typer.Option(metavar="N", min=1, help="Only this one of the scenario's variants.")]
+SeedOption = Annotated[int | None, typer.Option(metavar="N", min=1, help="Play only this variant of each scenario.")]
 NodesOption = Annotated[int, typer.Option("--nodes", "-N", metavar="N", help=f"Number of nodes, {MIN_NODES} to {MOST_LINKED}.")]
 TimeoutOption = Annotated[
-    float, typer.Option(metavar="SECONDS", parser=seconds, help="How long clients wait for an answer, and partitions last.")
+    float,
+    typer.Option(metavar="SECONDS", parser=seconds, help="How long clients wait for an answer, and how long partitions last."),
 ]
 RepeatOption = Annotated[int, typer.Option(metavar="N", help="Play each run N times, to find bugs that show only rarely.")]
-JunitOption = Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit's XML.")]
+JunitOption = Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit XML.")]
 
 
 class PlannedRun(NamedTuple):
@@ -75,13 +76,13 @@ def grade(
     repeat: RepeatOption = 1,
     junit: JunitOption = None,
 ) -> Card:
-    """Grade a node: check the contract, play scenarios from calm to cruel, and tell which promises it keeps, or why not.
+    """Grade a node: check the contract, play increasingly hard scenarios, and show which promises it keeps or breaks.
 
     Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
     breaks a promise is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
 
     Examples:
-      votesync grade python my_node.py --only calm    for the first evening
+      votesync grade python my_node.py --only calm    the easiest scenarios
       votesync grade python my_node.py                all, in about four minutes
       votesync grade python my_node.py --nodes 5 --timeout 30
       votesync grade python my_node.py --scenario twins --repeat 100
@@ -109,7 +110,7 @@ def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs: RunStore)
         checked = check_contract(setup, runs)
     breaches = tuple(breach.story for breach in checked.breaches)
     if not checked.can_play:
-        return Card(checked.setup, (_as_run(checked),), breaches)
+        return Card(checked.setup, (_contract_failure_as_run(checked),), breaches)
     for breach in breaches:
         say(f"The contract is not kept: {breach.what}.")
     plan = plan_runs(checked.setup, names, seed)
@@ -118,7 +119,7 @@ def _grade(setup: Setup, names: Sequence[str], seed: int | None, runs: RunStore)
     return Card(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
 
 
-def _as_run(checked: Checked) -> Played:
+def _contract_failure_as_run(checked: Checked) -> Played:
     """Return a failed contract check as a run, so that programs find the promise that it broke."""
     broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.story) for breach in checked.breaches}
     findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.UNTRIED)) for promise in PROMISES)
@@ -128,7 +129,10 @@ def _as_run(checked: Checked) -> Played:
 def plan_runs(setup: Setup, names: Sequence[str], seed: int | None) -> list[PlannedRun]:
     """Return the runs in the order in which they start: every scenario once, before any is played again."""
     playable = [name for name in names if SCENARIOS[name].is_playable(setup)]
-    runs = [PlannedRun(name, number) for name in playable for number in ([seed] if seed else SCENARIOS[name].seeds_for(setup))]
+    runs: list[PlannedRun] = []
+    for name in playable:
+        seeds = [seed] if seed else SCENARIOS[name].seeds_for(setup)
+        runs += [PlannedRun(name, number) for number in seeds]
     return sorted(runs, key=lambda run: run.seed) * setup.repeat
 
 
@@ -142,7 +146,7 @@ def play_all(setup: Setup, plan: Sequence[PlannedRun], runs: RunStore) -> tuple[
     stuck: set[str] = set()
 
     def play(run: PlannedRun) -> Played | None:
-        if stop.is_set() or run.scenario in stuck:  # it would take as long again, and tell the same
+        if stop.is_set() or run.scenario in stuck:  # another seed would wait just as long and show the same
             next(numbers)
             return None
         played = play_scenario(setup, run.scenario, run.seed, stop, runs)

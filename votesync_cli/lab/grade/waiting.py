@@ -1,4 +1,4 @@
-"""How `grade` waits: the time in which a busy machine kept the nodes from running does not count against them."""
+"""Deadlines for `grade`. Time that the nodes spend waiting for a processor on a busy machine does not count against them."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.votes.node_output import describe_failure
 
 MAX_LAG = 60.0  # seconds by which a deadline is extended at most
-INSPECT_EVERY = 0.5  # seconds between two looks at nodes that accept no clients yet
+INSPECT_EVERY = 0.5  # seconds between two checks of nodes that accept no clients yet
 
 
 class Deadline:
-    """So many seconds from now. `lag` returns how long the nodes have waited for a processor since they started."""
+    """A deadline `seconds` from now. `lag` returns how long the nodes have waited for a processor since they started."""
 
     def __init__(self, seconds: float, lag: Callable[[], float]) -> None:
         self._end = time.monotonic() + seconds
@@ -24,33 +24,35 @@ class Deadline:
         self._lag_before = lag()
 
     def has_passed(self, after: float = 0.0) -> bool:
-        """Whether the time is up, or will be `after` so many seconds."""
+        """Return whether the time is up, or will be up in `after` seconds."""
         late = time.monotonic() + after - self._end
         return late > 0 and late > min(self._lag() - self._lag_before, MAX_LAG)
 
     def shorten(self, seconds: float) -> None:
-        """Let it end so many seconds from now at the latest."""
+        """Move the deadline to at most `seconds` from now."""
         self._end = min(self._end, time.monotonic() + seconds)
 
 
-def await_clients(stage: TrialCluster, setup: Setup, connect: Callable[[int], bool], stop: threading.Event) -> Breach | None:
+def await_clients(
+    trial_cluster: TrialCluster, setup: Setup, connect: Callable[[int], bool], stop: threading.Event
+) -> Breach | None:
     """Call `connect` until it has reached every node. Return what is wrong if a node exits or never accepts a client.
 
     Raises: VotesyncError.
     """
     began = time.monotonic()
-    deadline = Deadline(setup.start_limit, stage.lag)
+    deadline = Deadline(setup.start_limit, trial_cluster.lag)
     inspected = began
-    waiting = list(stage.addresses)
+    waiting = list(trial_cluster.addresses)
     while (waiting := [node for node in waiting if not connect(node)]) and not stop.wait(0.02):
         if time.monotonic() - inspected < INSPECT_EVERY:
             continue
         inspected = time.monotonic()
-        outputs = stage.outputs()
-        other_ports = stage.unexpected_ports(waiting[0])
+        outputs = trial_cluster.outputs()
+        other_ports = trial_cluster.unexpected_ports(waiting[0])
         if other_ports or describe_failure(outputs, ()):
             deadline.shorten(setup.timeout / 3 + 1.5 * setup.startup)
         if deadline.has_passed() or any(output.exit_code is not None for output in outputs.values()):
             return judge_start(waiting[0], outputs, time.monotonic() - began, other_ports)
-    stage.await_links()
+    trial_cluster.await_links()
     return None
