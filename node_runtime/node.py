@@ -50,7 +50,7 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, Member, Message, NodeId, PeerMessage
-from node_runtime.status import has_current_leader, health_of, members_of, status_of
+from node_runtime.status import QUORUM_ADVICE, has_current_leader, has_lost_quorum, health_of, members_of, status_of
 
 Wish = AddMember | RemoveMember | HandOver
 
@@ -106,6 +106,7 @@ class Node:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_deadline = 0
         self._started = self._clock.steady()
+        self._core_started_at = core.state.now  # unlike `_started`, this is on the clock that faults can skew
         self._decided_at_start = core.state.log.decided
         # The gateway and the executor call these for every message, so they are aliases: a method would add a call.
         self.can_take = core.state.intake.has_room
@@ -299,6 +300,8 @@ class Node:
         reasons = [why]
         for peer, problem in self.transport.unspoken.items():
             reasons.append(f"node {peer} {problem}")
+        if not self.transport.unspoken and has_lost_quorum(self._core.state, self._core_started_at):
+            reasons.append(QUORUM_ADVICE)
         return False, "; ".join(reasons)
 
     def outage(self) -> str:

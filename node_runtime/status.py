@@ -6,10 +6,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from node_runtime.core.health import diagnose
-from node_runtime.core.members import below_level, silent_members
+from node_runtime.core.members import below_level, is_outside, silent_members
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
+QUORUM_ADVICE = (
+    "start any stopped nodes and check the network; if a majority of the nodes is lost for good, run `votesync recover`"
+)
+
+_STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start and elect their first leader
 _MAX_WAITING_WRITERS = 16  # listed in the status
 
 
@@ -57,6 +62,20 @@ def health_of(core: CoreState) -> tuple[bool, str]:
     if problem is None:
         return True, ""
     return False, problem.why
+
+
+def has_lost_quorum(core: CoreState, started_at: int) -> bool:
+    """Return whether a member has had no leader for longer than an election or the start of a cluster takes.
+
+    `started_at` is the core's time when this process started.
+    """
+    if core.role.leader is not None:
+        return False
+    if core.me not in core.nodes or core.seat.is_stranger or (core.seat.is_new and is_outside(core)):
+        return False  # the cluster may well have a leader, which does not talk to this node
+    if core.progress.led_at < started_at:
+        return core.now - started_at >= _STARTUP_TICKS
+    return core.now - core.progress.led_at >= 4 * core.timing.election_max
 
 
 def has_current_leader(core: CoreState) -> bool:

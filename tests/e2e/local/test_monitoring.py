@@ -71,3 +71,4 @@ def test_nodes_export_what_the_page_and_the_example_name(make_cluster):
     cluster.kill(*{0, 1, 2} - {leader})
     until(lambda: fetch(cluster, leader, "/health")[0] == 503, "a node without a majority is not healthy")
     assert re.match("no leader known|leader without a majority", fetch(cluster, leader, "/health")[1])
+    until(lambda: "`votesync recover`" in fetch(cluster, leader, "/health")[1], "it says what to do")
