@@ -144,13 +144,15 @@ class Duties:
 
     def _write_turn(self, write: WriteTurn) -> TurnDone:
         try:
-            return TurnDone(write, short=self._file.write(write.start, write.data) is not None)
+            truncated_size = self._file.write(write.start, write.data)
+            return TurnDone(write, short=truncated_size is not None)
         except FileDiskError as error:
             return TurnDone(write, error=error.fact)
 
     def _write_copy(self, copy: Copy) -> Copied:
         try:
-            return Copied(copy, short=self._file.write(copy.start, copy.data) is not None)
+            truncated_size = self._file.write(copy.start, copy.data)
+            return Copied(copy, short=truncated_size is not None)
         except FileDiskError as error:
             return Copied(copy, error=error.fact)
 
@@ -251,11 +253,11 @@ class Duties:
         size = self._file.size()
         after = min(request.after, request.upto)
         max_bytes = SCRUB_BYTES if request.scrub else COMPARE_BYTES
-        if self._file.is_another() and not request.scrub:
+        if self._file.is_another() and not request.scrub:  # nothing in a replaced file can be trusted
             self._file.accept()
             self.chores.fetcher.suspect(0, size)
             after = 0
-        if size < log.base.end:
+        if size < log.base.end:  # the journal is compacted, so it cannot supply the missing bytes
             self.chores.fetcher.suspect(size, log.base.end)
             return FileFailed(
                 f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
@@ -263,7 +265,7 @@ class Duties:
         after = max(after, log.base.index)
         previous = log.round_if_sound(after)
         if previous is not None and previous.end > size:
-            after = log.find_offset(size)
+            after = log.find_offset(size)  # the file is too short: start with the last round that it has in full
         rounds = [round_ for round_ in log.batch_if_sound(after + 1, max_bytes) if round_.index <= request.upto]
         if previous is None or (not rounds and after < request.upto):
             if request.scrub:

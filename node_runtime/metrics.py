@@ -81,12 +81,7 @@ def _damage_families(core: CoreState) -> list[str]:
         _labeled("damage_found", "Damaged regions that the node has found on its disk.", "part", found, "counter"),
         _labeled("damage_repaired", "Damaged regions that the node has repaired.", "part", repaired, "counter"),
         _labeled("damaged", "Damaged regions that are not repaired yet.", "part", {part: unrepaired[part] for part in PARTS}),
-        _scalar(
-            "rollbacks",
-            "Members that the leader found rolled back.",
-            core.counters["rollbacks"],
-            "counter",
-        ),
+        _scalar("rollbacks", "Members that the leader found rolled back.", core.counters["rollbacks"], "counter"),
     ]
 
 
@@ -104,7 +99,7 @@ def _labeled(
 
 
 def _histogram(name: str, help_text: str, latencies: Waits) -> str:
-    limits = [*[str(limit / _SECOND) for limit in LIMITS], "+Inf"]
+    limits = [str(limit / _SECOND) for limit in LIMITS] + ["+Inf"]
     counts = list(accumulate(latencies.messages))
     rows = [f"_bucket{_labels(le=limit)} {count}" for limit, count in zip(limits, counts, strict=True)]
     return _family(name, "histogram", help_text, [*rows, f"_count {counts[-1]}", f"_sum {latencies.ticks / _SECOND}"])
@@ -113,9 +108,15 @@ def _histogram(name: str, help_text: str, latencies: Waits) -> str:
 def _family(name: str, kind: str, help_text: str, samples: Iterable[str]) -> str:
     """Render a metric family. Each of the `samples` is the part of its line that follows the name."""
     name = f"votesync_{name}"
-    unit = next((f"# UNIT {name} {unit}\n" for unit in _UNITS if name.endswith(f"_{unit}")), "")
-    lines = [f"{name}{_SUFFIXES.get(kind, '')}{sample}\n" for sample in samples]
-    return "".join([f"# TYPE {name} {kind}\n{unit}# HELP {name} {help_text}\n", *lines])
+    lines = [f"# TYPE {name} {kind}\n"]
+    for unit in _UNITS:
+        if name.endswith(f"_{unit}"):
+            lines.append(f"# UNIT {name} {unit}\n")
+    lines.append(f"# HELP {name} {help_text}\n")
+    suffix = _SUFFIXES.get(kind, "")
+    for sample in samples:
+        lines.append(f"{name}{suffix}{sample}\n")
+    return "".join(lines)
 
 
 def _labels(**labels: object) -> str:

@@ -19,7 +19,7 @@ MUTANTS = (
         noticed_by("rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
     ),
     Mutant(
-        "sessions stand in the order of their arrival",
+        "sessions are stored in the order of their arrival",
         "90",
         "core/sessions.py",
         "for prefix in sorted(self._buckets)",
@@ -75,7 +75,7 @@ MUTANTS = (
         noticed_by("rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
     ),
     Mutant(
-        "a damaged checkpoint is believed",
+        "a damaged checkpoint is used",
         "92",
         "disk/checkpoint_files.py",
         " or storage.pread(handle, SEAL_BYTES, end) != seal(hasher)",
@@ -187,7 +187,7 @@ MUTANTS = (
         noticed_by("a_client_that_waits_at_a_node_which_catches_up_is_answered"),
     ),
     Mutant(
-        "the level is raised over the head of an old member",
+        "the level is raised although a member does not support it",
         "96",
         "core/members.py",
         "if below_level(core, members):",

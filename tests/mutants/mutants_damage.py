@@ -6,7 +6,7 @@ from tests.mutants.mutant import Mutant
 
 
 def mutant(name, rule, file, old, new):
-    """A mutant that the tests named after its rule should notice."""
+    """Return a mutant that the tests of its invariant should detect."""
     tests = "tests/simulation/test_health.py" if int(rule) <= 101 else "tests/simulation/test_damage.py"
     return Mutant(name, rule, file, old, new, (tests,))
 

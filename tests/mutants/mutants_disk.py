@@ -1,4 +1,4 @@
-"""Rules 19 to 28 and 51 switched off: the journal, its recovery, the state file, the frames of the wire."""
+"""Mutants of invariants 19 to 28 and 51: the journal, its recovery, the state file and the frames between nodes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ DISK = "tests/component/test_journal_disk.py"
 DAMAGE = "tests/component/test_journal_damage.py"
 SHARED = "tests/component/test_shared_file.py"
 HOSTILE = "tests/unit/test_codec_hostile.py"
-DUTIES = "tests/scenarios/test_effects.py"
+EFFECTS = "tests/scenarios/test_effects.py"
 
 MUTANTS = (
     Mutant(
@@ -18,7 +18,7 @@ MUTANTS = (
         "disk/segments.py",
         "        write_all(storage, self._handle, frame, start)\n        storage.fdatasync(self._handle)\n",
         "        write_all(storage, self._handle, frame, start)\n",
-        (DISK, DUTIES),
+        (DISK, EFFECTS),
     ),
     Mutant(
         "vote without fsync",
@@ -27,7 +27,7 @@ MUTANTS = (
         "                write_all(self._storage, self._handle, slot, offset)\n"
         "                self._storage.fdatasync(self._handle)\n",
         "                write_all(self._storage, self._handle, slot, offset)\n",
-        (DISK, DUTIES),
+        (DISK, EFFECTS),
     ),
     Mutant(
         "saved terms fall", "5", "disk/term_file.py", "assert state.term >= self.state.term, f", "assert True, f", (JOURNAL,)
@@ -66,7 +66,7 @@ MUTANTS = (
         (DAMAGE,),
     ),
     Mutant(
-        "sound records behind a broken one ignored",
+        "intact records after a broken one are ignored",
         "21",
         "disk/replay.py",
         "if has_leftovers and self._has_intact_frame_after(end, later):",
@@ -82,7 +82,12 @@ MUTANTS = (
         (DAMAGE,),
     ),
     Mutant(
-        "rot taken for a crash", "21", "disk/journal.py", "        if tail is Tail.ROT:\n", "        if False:\n", (DAMAGE,)
+        "corruption is mistaken for a torn write",
+        "21",
+        "disk/journal.py",
+        "        if tail is Tail.ROT:\n",
+        "        if False:\n",
+        (DAMAGE,),
     ),
     Mutant(
         "a recovering node keeps its term",
@@ -90,7 +95,7 @@ MUTANTS = (
         "startup.py",
         "hard_state = HardState(hard_state.term + 1, None, True)",
         "hard_state = HardState(hard_state.term, None, True)",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "gaps in the replay",
@@ -109,7 +114,7 @@ MUTANTS = (
         "        write_all(storage, self._handle, frame, start)\n        try:\n"
         "            storage.fdatasync(self._handle)\n        except OSError:\n"
         "            storage.fdatasync(self._handle)\n",
-        (DISK, DUTIES),
+        (DISK, EFFECTS),
     ),
     Mutant(
         "a failed journal is used again",
@@ -120,14 +125,21 @@ MUTANTS = (
         (DISK,),
     ),
     Mutant(
-        "unsure tail not written again",
+        "a tail that may not be fsynced is not rewritten",
         "24",
         "disk/segments.py",
         "        for offset in range(end.first_unsure, end.offset, _COPY_BYTES):\n",
         "        for offset in range(0):\n",
         (DISK,),
     ),
-    Mutant("unsure vote not written again", "24", "disk/term_file.py", "            file.save(file.state)\n", "", (DISK,)),
+    Mutant(
+        "a vote that may not be fsynced is not rewritten",
+        "24",
+        "disk/term_file.py",
+        "            file.save(file.state)\n",
+        "",
+        (DISK,),
+    ),
     Mutant(
         "short write not looped",
         "25",
@@ -161,7 +173,14 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant("foreign journal accepted", "27", "disk/term_file.py", "    if stored_tag != tag:\n", "    if False:\n", (JOURNAL,)),
-    Mutant("second user let in", "27", "disk/data_dir.py", "    if not storage.lock(lock):\n", "    if False:\n", (JOURNAL,)),
+    Mutant(
+        "a second process may use the data directory",
+        "27",
+        "disk/data_dir.py",
+        "    if not storage.lock(lock):\n",
+        "    if False:\n",
+        (JOURNAL,),
+    ),
     Mutant(
         "start empty without the state",
         "28",
@@ -187,7 +206,7 @@ MUTANTS = (
         (JOURNAL,),
     ),
     Mutant(
-        "a node without its journal let in",
+        "a node starts although its journal was lost",
         "28",
         "disk/shared_file.py",
         "            elif old_marker != marker:\n",
@@ -195,7 +214,7 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant(
-        "frames of another cluster taken",
+        "frames of another cluster are accepted",
         "51",
         "protocol/codec.py",
         "(version))\n    if cluster != tag:",
@@ -245,7 +264,7 @@ MUTANTS = (
         ("tests/unit/test_search.py",),
     ),
     Mutant(
-        "an empty journal needs a sound watermark",
+        "an empty journal needs an intact watermark",
         "28",
         "disk/segments.py",
         "if not holds_segments(self._storage, self._directory):",

@@ -1,4 +1,4 @@
-"""Rules 110 to 112, switched off: the recovery of a cluster that has lost its majority."""
+"""Mutants of invariants 110 to 112: the recovery of a cluster that has lost its majority."""
 
 from __future__ import annotations
 
