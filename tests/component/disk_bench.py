@@ -1,4 +1,4 @@
-"""Shared by the tests of journal and shared file: rounds to store, and a directory on a real or a simulated disk."""
+"""Helpers for the tests of the journal and the shared file: sample rounds, and a directory on a real or simulated disk."""
 
 from __future__ import annotations
 
@@ -20,31 +20,35 @@ SEGMENT = 64 * 1024
 
 
 def make_rounds(count: int, *, after: Round | None = None, term: int = 1, messages: int = 2, text: str = "") -> list[Round]:
-    """Consecutive rounds that follow the round `after`."""
+    """Return `count` consecutive rounds that follow the round `after`."""
     rounds: list[Round] = []
     last = after
     for _ in range(count):
-        index, parent, offset = (last.index + 1, last.digest, last.end) if last else (1, GENESIS, 0)
+        index = last.index + 1 if last else 1
+        parent = last.digest if last else GENESIS
+        offset = last.end if last else 0
         body = f"{index}/{term}{text}"
-        batch = [
-            Message(index * 10 + k, k % 4, f"c{k}", index, render_block(k % 4, native_body(f"c{k}", index, body)))
-            for k in range(messages)
-        ]
+        batch = []
+        for client in range(messages):
+            node = client % 4
+            session = f"c{client}"
+            block = render_block(node, native_body(session, index, body))
+            batch.append(Message(index * 10 + client, node, session, index, block))
         last = encode_round(index, term, parent, Policy.TURNS, offset, batch)
         rounds.append(last)
     return rounds
 
 
 class Bench(Protocol):
-    """A directory on some disk, with ways to damage its content."""
+    """A directory on a real or simulated disk, whose files a test can read and damage directly."""
 
     root: str
 
     def mount(self) -> Storage:
-        """The storage of a new process."""
+        """Return the storage as a newly started process would see it."""
 
     def get(self, path: str) -> bytes:
-        """A file's bytes."""
+        """Return the content of a file."""
 
     def put(self, path: str, data: bytes) -> None:
         """Write a whole file."""
@@ -53,7 +57,7 @@ class Bench(Protocol):
         """Remove a file."""
 
     def names(self, path: str) -> list[str]:
-        """The names in a directory."""
+        """Return the sorted names in a directory."""
 
 
 class OsBench:
@@ -116,14 +120,14 @@ class SimBench:
 
 @dataclass
 class Replayed:
-    """A journal and the result of its replay."""
+    """Collects what a journal's replay reports. `cuts` has the last round kept by each overwrite."""
 
     rounds: list[Round] = field(default_factory=list)
     cuts: list[int] = field(default_factory=list)
     decided: int = 0
 
     def on_frame(self, after: int, rounds: Sequence[Round], decided: int) -> None:
-        """As `Journal.open` wants it."""
+        """Record a frame. This is the callback for `Journal.open`."""
         assert after <= len(self.rounds)
         if after < len(self.rounds):
             self.cuts.append(after)
@@ -135,14 +139,14 @@ class Replayed:
 def open_journal(
     storage: Storage, root: str, *, tag: bytes = TAG, node: int = 0, segment: int = SEGMENT
 ) -> tuple[Journal, Replayed]:
-    """Open and replay."""
+    """Open a journal. Return it and the result of its replay."""
     replayed = Replayed()
     journal = Journal.open(storage, root, tag, node, segment, replayed.on_frame)
     return journal, replayed
 
 
 def fill(storage: Storage, root: str, rounds: Sequence[Round], *, segment: int = SEGMENT) -> list[int]:
-    """Store `rounds`, one a frame, by a node in term 9; where each frame ends in its segment."""
+    """Write a journal in term 9 with one round per frame. Return the end offset of each frame in its segment."""
     journal, _ = open_journal(storage, root, segment=segment)
     journal.save_state(HardState(9, 1))
     ends = []

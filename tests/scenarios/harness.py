@@ -37,21 +37,29 @@ TIMING = Timing(400 * MILLI, 800 * MILLI, 80 * MILLI, 250 * MILLI, 10 * MILLI, 5
 
 
 class Peer:
-    """One core, and its journal, its clients' answers and its vote log; it obeys the core as `Duties` does."""
+    """One core with an in-memory journal. It executes the output like `Executor`, and records answers and events."""
 
     def __init__(self, group: Group, me: int, hard: HardState, journal: Iterable[Round], decided: int, synced: int) -> None:
-        self.group, self.me, self.hard, self.journal = group, me, hard, list(journal)
+        self.group = group
+        self.me = me
+        self.hard = hard
+        self.journal = list(journal)
         self.acks: list[tuple[Any, str, int, int | None, int | None]] = []
         self.refused: list[Refused] = []
         self.told: list[tuple[Any, int | None]] = []
         self.events: list[dict[str, Any]] = []
         self.foreign: list[int] = []
-        self.file_error = ""  # what the shared file's disk says to this node
-        self.held: list[Input] | None = None  # with a list, the results of comparisons go there and not to the core
-        log = Log(lambda first, most: self.journal[first - 1 : first])
+        self.file_error = ""  # if set, this node's operations on the file fail with this error
+        self.held: list[Input] | None = None  # if set, collects the results of comparisons instead of the core
+        log = Log(lambda first, _max_bytes: self.journal[first - 1 : first])
         log.restore(0, self.journal, decided)
-        draw = lambda low, high: min(high, low + me * 20 * MILLI)  # noqa: E731 - node 0 is always the first to stand
-        seat = Seat(bytes([me + 1 if group.first < group.nodes else 0]) * 16, is_new=me >= group.first)
+
+        def draw_timeout(low: int, high: int) -> int:
+            """Give lower node ids shorter timeouts, so that node 0 is always the first candidate."""
+            return min(high, low + me * 20 * MILLI)
+
+        identity_byte = me + 1 if group.first < group.nodes else 0
+        identity = Seat(bytes([identity_byte]) * 16, is_new=me >= group.first)
         limits = dict(group.options)
         queue_messages = limits.pop("queue_messages", 8192)
         self.core = Core(
@@ -61,36 +69,40 @@ class Peer:
             TIMING,
             hard,
             log,
-            draw,
+            draw_timeout,
             group.now,
             synced=synced,
-            copied=self._good(log),
-            seat=seat,
+            copied=self._last_correct_round(log),
+            seat=identity,
             limits=Limits(**limits),
             queue_messages=queue_messages,
         )
         self.state = self.core.state
 
     def feed(self, *inputs: Input) -> None:
-        """Step and obey until nothing is owed."""
-        owed = self.obey(self.core.step(self.group.now, inputs))
-        while owed:
-            owed = self.obey(self.core.step(self.group.now, owed))
+        """Step the core with these inputs, then with the results of each output, until there are none."""
+        results = self.obey(self.core.step(self.group.now, inputs))
+        while results:
+            results = self.obey(self.core.step(self.group.now, results))
 
     def obey(self, out: Output) -> list[Input]:
-        """Do what an output says, in the order of its fields."""
-        back: list[Input] = []
-        self.hard = out.state[-1] if out.state else self.hard
+        """Execute an output in the order of its fields. Return the results for the core."""
+        results: list[Input] = []
+        if out.state:
+            self.hard = out.state[-1]
         self.group.send(self.me, out.early)
         self.group.send(self.me, out.bulk)
         if out.rounds:
             self.journal[out.rounds[0].index - 1 :] = out.rounds
-            back.append(Persisted(out.rounds[-1].index, out.rounds[-1].term))
+            results.append(Persisted(out.rounds[-1].index, out.rounds[-1].term))
         self.group.send(self.me, out.replies)
-        back += [self._copy(copy) for copy in out.copies]
-        back += [self._write(write) for write in out.writes]
-        compared = [self._compare(order) for order in out.compare]
-        (back if self.held is None else self.held).extend(compared)
+        results += [self._copy(copy) for copy in out.copies]
+        results += [self._write(write) for write in out.writes]
+        compared = [self._compare(request) for request in out.compare]
+        if self.held is None:
+            results += compared
+        else:
+            self.held.extend(compared)
         for answer in out.answers:
             if isinstance(answer, Accepted):
                 self.acks += [(answer.client, answer.session, *row) for row in answer.rows]
@@ -98,28 +110,28 @@ class Peer:
                 self.refused.append(answer)
             else:
                 self.told.append((answer.client, answer.last))
-        back += [FileFailed(self.file_error) if self.file_error else FileSynced(index) for index in out.sync]
-        back += [FileShort() for end in out.check if len(self.file) < end]
+        results += [FileFailed(self.file_error) if self.file_error else FileSynced(index) for index in out.sync]
+        results += [FileShort() for end in out.check if len(self.file) < end]
         if out.check and self.group.copies:
             del self.file[self.state.log.last.end :]
         self.events += out.trace
         self.foreign += out.foreign
-        return back
+        return results
 
     @property
     def leading(self) -> Leader:
-        """What it holds as a leader, decided in office or not."""
+        """The node's state as a leader, even if no round of its term is decided yet."""
         assert isinstance(self.state.role, Leader)
         return self.state.role
 
     @property
     def deadline(self) -> int:
-        """When it starts an election."""
+        """The tick at which the node starts an election."""
         assert not isinstance(self.state.role, Leader)
         return self.state.role.deadline
 
     def patience(self, until: int) -> None:
-        """It starts an election at this tick, hears no leader until then, and has not voted for long."""
+        """Make the node start an election at this tick, as if it had not voted or heard a leader for a long time."""
         assert not isinstance(self.state.role, Leader)
         self.state.role.deadline = until
         self.state.election.voted_at = -(1 << 40)
@@ -128,15 +140,19 @@ class Peer:
 
     @property
     def file(self) -> bytearray:
-        """The file that it writes."""
+        """The file that this node writes."""
         return self.group.files[self.me]
 
-    def _good(self, log: Log) -> int | None:
-        """Up to which round its copy is right; None if the nodes share one file."""
+    def _last_correct_round(self, log: Log) -> int | None:
+        """Return the last round up to which the node's copy is correct, or None if the nodes share one file."""
         if not self.group.copies:
             return None
-        rounds = [log.round(index) for index in range(1, log.last.index + 1)]
-        return sum(self.file.startswith(b"".join(map(rendered, rounds[: at + 1]))) for at in range(len(rounds)))
+        expected = b""
+        for index in range(1, log.last.index + 1):
+            expected += rendered(log.round(index))
+            if not self.file.startswith(expected):
+                return index - 1
+        return log.last.index
 
     def _copy(self, copy: Copy) -> Copied:
         if self.file_error:
@@ -148,31 +164,37 @@ class Peer:
             return TurnDone(write, error=self.file_error)
         return TurnDone(write, short=self.group.put(write.start, write.data, self.me))
 
-    def _compare(self, order: Compare) -> Compared | FileFailed:
+    def _compare(self, request: Compare) -> Compared | FileFailed:
         if self.file_error:
             return FileFailed(self.file_error)
-        log, file = self.state.log, self.file
-        after = min(order.after, log.find_offset(len(file)))
-        rounds = [log.round(index) for index in range(after + 1, order.upto + 1)]
+        log = self.state.log
+        file = self.file
+        after = min(request.after, log.find_offset(len(file)))
+        rounds = [log.round(index) for index in range(after + 1, request.upto + 1)]
         changed = sum(round_.size for round_ in rounds if file[round_.offset : round_.end] != rendered(round_))
         for round_ in rounds:
             self.group.put(round_.offset, rendered(round_), self.me)
-        return Compared(after, order.upto, changed, len(file))
+        return Compared(after, request.upto, changed, len(file))
 
 
 class Group:
-    """The nodes and all that is between them: `drop` decides what is lost; nodes in `asleep` are paused.
+    """The nodes and their network. `drop` decides which messages are lost, and the nodes in `paused` do not run.
 
-    Where there are more nodes than `first` members, the journal of node n has the identity n + 1, sixteen times.
+    The nodes below `first` are the initial members. If there are more nodes, the journal identity of node n is 16 bytes of n +
+    1.
     """
 
     def __init__(
         self, nodes: int = 3, policy: Policy = Policy.TURNS, *, copies: int = False, first: int | None = None, **options: Any
     ) -> None:
-        self.nodes, self.policy, self.options, self.now = nodes, policy, options, 0
-        self.first = nodes if first is None else first  # the nodes before it are the first members
-        self.copies, self.file = copies, bytearray()
-        self.files = [bytearray() if copies else self.file for _ in range(nodes)]  # of each node
+        self.nodes = nodes
+        self.policy = policy
+        self.options = options
+        self.now = 0
+        self.first = nodes if first is None else first
+        self.copies = copies
+        self.file = bytearray()
+        self.files = [bytearray() if copies else self.file for _ in range(nodes)]  # by node
         self.wire: list[tuple[int, int, PeerMessage]] = []
         self.said: list[tuple[int, int, PeerMessage]] = []
         self.asleep: set[int] = set()
@@ -180,50 +202,54 @@ class Group:
         self.peers = [Peer(self, me, HardState(), (), 0, 0) for me in range(nodes)]
 
     def restart(self, me: int, **changes: Any) -> Peer:
-        """A node starts with what it had made durable, or with what the test says."""
+        """Restart a node from its durable state. `changes` override parts of that state."""
         old = self.peers[me]
         kept = {"hard": old.hard, "journal": old.journal, "decided": old.state.log.decided, "synced": old.state.upto.synced}
         self.peers[me] = Peer(self, me, **{**kept, **changes})
         return self.peers[me]
 
     def send(self, sender: int, messages: Iterable[tuple[int, PeerMessage]]) -> None:
-        """Send a message unless it is dropped."""
+        """Record messages, and put those in transit that are not dropped."""
         for receiver, message in messages:
             self.said.append((sender, receiver, message))
             if not self.drop(sender, receiver, message):
                 self.wire.append((sender, receiver, message))
 
     def put(self, start: int, data: bytes, me: int = 0) -> bool:
-        """Write into the file of a node; whether it is too short for that."""
+        """Write into a node's file. Return True, without writing, if the file ends before `start`."""
         file = self.files[me]
-        if len(file) >= start:
-            file[start : start + len(data)] = data
-        return len(file) < start
+        if len(file) < start:
+            return True
+        file[start : start + len(data)] = data
+        return False
 
     def deliver(self) -> None:
         """Deliver all messages in transit, and the replies to them, except to paused nodes."""
 
-        def ready() -> int | None:
-            return next((at for at, item in enumerate(self.wire) if item[1] not in self.asleep), None)
+        def next_deliverable() -> int | None:
+            for position, (_, receiver, _) in enumerate(self.wire):
+                if receiver not in self.asleep:
+                    return position
+            return None
 
-        while (at := ready()) is not None:
-            sender, receiver, message = self.wire.pop(at)
+        while (position := next_deliverable()) is not None:
+            sender, receiver, message = self.wire.pop(position)
             self.peers[receiver].feed(Received(sender, message))
 
     def advance(self, millis: float) -> None:
-        """Let time pass; every node that is awake is woken at its deadlines."""
+        """Advance the clock, and step every running node at each deadline."""
         self.deliver()
         end = self.now + int(millis * MILLI)
         while self.now < end:
-            awake = [peer for peer in self.peers if peer.me not in self.asleep]
-            due = min((peer.core.deadline() for peer in awake), default=end)
+            running = [peer for peer in self.peers if peer.me not in self.asleep]
+            due = min((peer.core.deadline() for peer in running), default=end)
             self.now = min(end, max(due, self.now + MILLI))
-            for peer in awake:
+            for peer in running:
                 peer.feed()
             self.deliver()
 
     def elect(self, me: int = 0) -> Peer:
-        """Node `me` becomes the leader, before anybody else's time is up."""
+        """Make node `me` the leader, by letting its election timeout expire first."""
         for peer in self.peers:
             peer.patience(self.now + (0 if peer.me == me else 10_000 * MILLI))
         self.peers[me].feed()
@@ -232,11 +258,11 @@ class Group:
         return self.peers[me]
 
     def submit(self, me: int, *messages: Message, client: Any = "client") -> None:
-        """A client of a node sends these at once."""
+        """Send messages from a client to a node, all at once."""
         self.peers[me].feed(Submitted(list(messages), client))
 
     def ask(self, me: int, session: str, client: Any = "client") -> None:
-        """A client asks a node for the last number of a session."""
+        """Ask a node for the last sequence number of a session, as a client would."""
         self.peers[me].feed(Asked(session, client))
 
     @property
@@ -257,17 +283,17 @@ def solo(
     synced: int = 0,
     **options: int,
 ) -> Peer:
-    """One core alone, with this behind it; what it says stays on the wire of `group`."""
+    """Return one node that starts from this state. Its messages stay in transit, since nothing delivers them."""
     group = Group(nodes, Policy.TURNS, **options)
     return group.restart(me, hard=HardState(term, voted_for, recovering), journal=list(journal), decided=decided, synced=synced)
 
 
 def step(peer: Peer, *received: tuple[int, PeerMessage]) -> Output:
-    """One step of a core with what it receives; nothing of the output is done."""
+    """Step a core once with these messages. Return the output without executing it."""
     return peer.core.step(peer.group.now, [Received(sender, message) for sender, message in received])
 
 
 def heartbeat(leader_log: Log, term: int, *rounds: Round, request: int = 1, decided: int = 0, written: int = 0) -> Ballot:
-    """A ballot of the leader that has this log: `rounds` follow its end."""
+    """Return a ballot from a leader with this log. `rounds` follow the end of the log."""
     last = leader_log.last
     return Ballot(term, request, last.index, last.term, last.digest, decided, written, 0, rounds)

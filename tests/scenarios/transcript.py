@@ -1,4 +1,4 @@
-"""The messages of a group as readable lines: `0>1 grant r2 t0`."""
+"""Renders the messages between a group's nodes as readable lines, such as `0>1 grant r2 turn 0`."""
 
 from __future__ import annotations
 
@@ -20,25 +20,26 @@ from tests.scenarios.harness import Group
 
 
 def line(sender: int, receiver: int, message: PeerMessage) -> str:
-    """One message on one line."""
-    return f"{sender}>{receiver} {_WORDS[type(message)](message)}"
+    """Return a message as one line."""
+    return f"{sender}>{receiver} {_FORMATTERS[type(message)](message)}"
 
 
 def transcript(group: Group, *kinds: type) -> str:
-    """All that was said of these kinds so far, in order; it is forgotten then."""
-    lines = [line(*said) for said in group.said if isinstance(said[2], kinds)]
+    """Return the messages of these kinds that were sent since the last transcript, in order."""
+    lines = [line(sender, receiver, message) for sender, receiver, message in group.said if isinstance(message, kinds)]
     group.said.clear()
     return "\n".join(lines)
 
 
 def turns(group: Group) -> str:
-    """How the permission to write passed between nodes."""
+    """Return the transcript of the messages that pass on the permission to write."""
     return transcript(group, Grant, Written, TurnRefused)
 
 
 def script(text: str) -> str:
-    """A transcript as it stands in a test, without its indent."""
-    return "\n".join(stripped for each in text.splitlines() if (stripped := each.strip()))
+    """Remove indentation and blank lines from an expected transcript."""
+    rows = [row.strip() for row in text.splitlines()]
+    return "\n".join(row for row in rows if row)
 
 
 def _vote_request(message: VoteRequest) -> str:
@@ -55,17 +56,19 @@ def _ballot(message: Ballot) -> str:
 
 
 def _vote(message: Vote) -> str:
-    return f"yes to r{message.index}" if message.reason is No.YES else f"no, {message.reason.name.lower()}: r{message.index}"
+    if message.reason is No.YES:
+        return f"yes to r{message.index}"
+    return f"no, {message.reason.name.lower()}: r{message.index}"
 
 
 def _forward(message: Forward) -> str:
-    return "forward " + " ".join(f"{each.session}{each.seq}" for each in message.messages)
+    return "forward " + " ".join(f"{forwarded.session}{forwarded.seq}" for forwarded in message.messages)
 
 
 def _grant(message: Grant) -> str:
     absent = f" absent {sorted(message.absent)}" if message.absent else ""
-    anew = f" attempt {message.attempt}" if message.attempt else ""
-    return f"grant r{message.round} turn {message.turn}{anew}{absent}"
+    attempt = f" attempt {message.attempt}" if message.attempt else ""
+    return f"grant r{message.round} turn {message.turn}{attempt}{absent}"
 
 
 def _written(message: Written) -> str:
@@ -76,7 +79,7 @@ def _refused(message: TurnRefused) -> str:
     return f"refused r{message.round} turn {message.turn}{' short' if message.short else ''}"
 
 
-_WORDS: dict[type, Callable[..., str]] = {
+_FORMATTERS: dict[type, Callable[..., str]] = {
     VoteRequest: _vote_request,
     VoteReply: _vote_reply,
     Ballot: _ballot,
