@@ -93,8 +93,8 @@ class Scan:
         self._last_frame = 0
         self._unsynced_offset: int | None = None
         self.map = RoundMap()
-        self.synced = 0
-        self.term = 0
+        self.synced = 0  # the last round that a frame reports as fsynced in the shared file
+        self.term = 0  # the term of the last round that was replayed
         self.first_needed = 1  # the segment in which the log begins
         self.segments = segment_numbers(storage, directory)
         self.patches = PatchFiles(storage, directory, owner)
@@ -215,7 +215,6 @@ class Scan:
 
         Raises: JournalError for a foreign segment (invariant 27); OSError.
         """
-
         if resume.segment not in self.segments or self._first_frame_number(resume.segment) is None:
             return False
         with self._open_reader(resume.segment) as reader:

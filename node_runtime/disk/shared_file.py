@@ -51,7 +51,7 @@ class SharedFile:
         self._syncing_handle = -1
         self._handle_lock = threading.Lock()  # guards the two handles above; never held during I/O
         self._identity = _UNKNOWN_IDENTITY
-        self._accepted_identity = _UNKNOWN_IDENTITY
+        self._accepted_identity = _UNKNOWN_IDENTITY  # the file that was last compared with the log from its start
 
     @classmethod
     def open(cls, storage: Storage, shared_dir: str) -> SharedFile:

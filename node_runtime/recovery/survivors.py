@@ -84,7 +84,7 @@ class Survivor:
 
     @property
     def node(self) -> int:
-        """The id of its node."""
+        """The id of the journal's node."""
         return self.journal.owner.node
 
     def add_round(self, round_: Round) -> None:
