@@ -1,6 +1,6 @@
 """The client port: all connections of clients, and what they share (rules 52 and 61).
 
-`accepting` lets them in, `client_connection` is one of them, `pacing` says whose requests are next, and a conversation
+`listener` lets them in, `client_connection` is one of them, `pacing` says whose requests are next, and a conversation
 (`native_protocol`, `text_protocol`) knows no socket. `readers` sends the file to those who read it.
 Here are the limits: number, time and memory.
 """
@@ -12,10 +12,10 @@ import ipaddress
 import itertools
 import secrets
 
-from node_runtime.net.accepting import Acceptor
 from node_runtime.net.client_connection import ClientConnection
 from node_runtime.net.client_port import NodePort, Replies
 from node_runtime.net.inboxes import Inboxes
+from node_runtime.net.listener import AcceptPacing, Listener
 from node_runtime.net.pacing import Pacer
 from node_runtime.net.readers import Readers
 from node_runtime.net.secured import Secured
@@ -46,7 +46,9 @@ class Gateway:
         else:
             self.readers = Readers(port, find_read_token(config.token_file), is_open=False)
         self._half_line_s = half_line_s
-        self._acceptor = Acceptor(config.client_address, self._accepted, self._free_descriptor)
+        self._address = config.client_address
+        self._accept_pacing = AcceptPacing(self._free_descriptor)
+        self._listener: Listener | None = None
         self._connections: dict[ClientConnection, None] = {}  # in the order in which they came
         self._silent: list[tuple[int, ClientConnection]] = []  # since when; the longest silent one last
         self.dirty: list[ClientConnection] = []  # those with replies wait for the next flush here
@@ -64,7 +66,7 @@ class Gateway:
 
         Raises: OSError (port taken, no such address).
         """
-        await self._acceptor.start()
+        self._listener = await Listener.bind(self._address.host, self._address.port, self._accepted, self._accept_pacing)
         self._watch = asyncio.get_running_loop().call_later(_WATCH_S, self._look)
 
     async def close(self) -> None:
@@ -73,7 +75,8 @@ class Gateway:
             self._watch.cancel()
         self.pacer.close()
         self.readers.close()
-        self._acceptor.close()
+        if self._listener is not None:
+            self._listener.close()
         self.flush()
         for connection in list(self._connections):
             connection.close()
@@ -82,7 +85,7 @@ class Gateway:
     @property
     def addresses(self) -> list[Address]:
         """Where it listens; the port is the real one where the configured one was 0."""
-        return self._acceptor.addresses
+        return [] if self._listener is None else self._listener.addresses
 
     @property
     def connections(self) -> int:
@@ -101,10 +104,10 @@ class Gateway:
 
     def turn_away(self, is_on: bool) -> None:
         """Whether clients have to go on at another node, those that are connected too."""
-        if is_on and not self._acceptor.turns_away:
+        if is_on and not self._accept_pacing.rejects_all:
             for connection in list(self._connections):
                 connection.abort()
-        self._acceptor.turns_away = is_on
+        self._accept_pacing.rejects_all = is_on
 
     def has_churn(self) -> bool:
         """Whether connections come and go quickly, and bring nothing."""

@@ -141,7 +141,7 @@ class PeerPort:
 
         Raises: OSError when the port cannot be had.
         """
-        self._listener = await Listener.at(self._address.host, self._address.port, self._accepted)
+        self._listener = await Listener.bind(self._address.host, self._address.port, self._accepted)
 
     def close(self) -> None:
         """Close all connections and stop listening."""

@@ -142,7 +142,7 @@ class Relay:
             await self._doubts[node].wait()
 
     async def _open(self, way: Way) -> None:
-        self._servers[way] = await Listener.at(self._links[way].host, self._links[way].port, lambda: _Caller(self, way))
+        self._servers[way] = await Listener.bind(self._links[way].host, self._links[way].port, lambda: _Caller(self, way))
 
 
 def is_in_socket_table(address: Address) -> bool:

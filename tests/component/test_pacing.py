@@ -4,9 +4,8 @@ import asyncio
 import socket
 
 from node_runtime.clock import busy_ticks
-from node_runtime.net.accepting import Acceptor
+from node_runtime.net.listener import AcceptPacing, Listener
 from node_runtime.net.pacing import SLICE, Pacer
-from node_runtime.protocol.config import Address
 from tests.waiting import eventually
 
 
@@ -79,12 +78,11 @@ async def test_rule_61_connections_that_are_gone_are_taken_at_4000_a_second_at_m
             reached.set_result(loop.time())
             transport.close()
 
-    acceptor = Acceptor(Address("127.0.0.1", 0), Last, lambda: False)
-    await acceptor.start()
-    address = "127.0.0.1", acceptor.addresses[0].port
+    listener = await Listener.bind("127.0.0.1", 0, Last, AcceptPacing(lambda: False))
+    address = "127.0.0.1", listener.addresses[0].port
     for _ in range(112):
         socket.create_connection(address).close()
     with socket.create_connection(address):
         began = loop.time()
         assert await reached - began >= 112 / 4000 * 0.9
-    acceptor.close()
+    listener.close()

@@ -116,9 +116,9 @@ MUTANTS = (
     Mutant(
         "all connections are accepted at once",
         "61",
-        "net/accepting.py",
-        "_AT_ONCE = 4\n",
-        "_AT_ONCE = 4096\n",
+        "net/listener.py",
+        "_PACED_BATCH = 4\n",
+        "_PACED_BATCH = 4096\n",
         (GATEWAY,),
     ),
     Mutant(
