@@ -9,17 +9,17 @@ import asyncio
 import contextlib
 import socket
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Protocol, cast
 
-from node_runtime.net.client_port import Rest, Talk
+from node_runtime.net.client_port import NodePort, Rest, Talk
+from node_runtime.net.inboxes import Inboxes
 from node_runtime.net.monitoring import MonitoringTalk, is_http, response
 from node_runtime.net.native_protocol import NativeTalk
-from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, FREE_REQUESTS, SLICE
+from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, FREE_REQUESTS, SLICE, Pacer
+from node_runtime.net.readers import Readers
 from node_runtime.net.text_protocol import PREFIX, TextTalk
 from node_runtime.protocol.client_lines import error_line
-
-if TYPE_CHECKING:
-    from node_runtime.net.gateway import Gateway
+from node_runtime.protocol.messages import NodeId
 
 MAX_UNREAD = 1024 * 1024  # bytes of replies that a client may leave unread
 MAX_LINGER = 1024 * 1024  # bytes that a client who was refused may still send before it is cut off
@@ -86,10 +86,40 @@ _WORKS = ConnectionState.OPEN, ConnectionState.WAITING, ConnectionState.ENDED
 _IS_OVER = ConnectionState.REFUSED, ConnectionState.CLOSED
 
 
+class ConnectionOwner(Protocol):
+    """The state and the limits that all client connections share. `Gateway` implements it and documents the attributes."""
+
+    port: NodePort
+    node: NodeId
+    token: str | None
+    inboxes: Inboxes
+    pacer: Pacer
+    readers: Readers
+    period: int
+    light_period: int
+    dirty: list[ClientConnection]
+    deadlines: dict[ClientConnection, float]
+
+    def add(self, connection: ClientConnection) -> bool:
+        """Register a new connection. Return False if there is no room for it."""
+
+    def drop(self, connection: ClientConnection) -> None:
+        """Unregister a connection that has closed."""
+
+    def expect(self, connection: ClientConnection, seconds: float | None = None) -> None:
+        """Call `connection.on_deadline` after `seconds`; by default, after the time allowed for completing a request."""
+
+    def has_churn(self) -> bool:
+        """Return whether many connections have recently closed without sending a message."""
+
+    def text_name(self) -> str:
+        """Return a new session name for a connection that uses the text protocol."""
+
+
 class ClientConnection(asyncio.BufferedProtocol):
     """See `Sink` for what its conversation may ask of it."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: ConnectionOwner) -> None:
         self.state = ConnectionState.CLOSED
         self.seen = gateway.period  # when something came or left last
         self._gateway = gateway
