@@ -1,7 +1,7 @@
-"""Keeps a log that another process appends to within bounds, without moving a byte: old lines become a hole in the file.
+"""Limits the disk usage of a log that another process appends to, by replacing old lines with a hole in the file.
 
-Whoever has read up to some byte can go on from there. Lines that tell which nodes there were stay (`_KEPT`); the event
-`thinned` stands where others were (docs/VOTELOG.md).
+No byte moves, so a reader can continue from the offset that it has reached. The lines that record which nodes existed are kept
+(`_KEPT_EVENTS`). A `thinned` event marks each range of dropped lines (docs/VOTELOG.md).
 """
 
 from __future__ import annotations
@@ -23,38 +23,39 @@ from node_runtime.protocol import votelog
 LOG_BYTES = 256 * 1024 * 1024
 CHECK_SECONDS = 1.0  # between two checks of the size of a log
 
-_KEPT = (b'"event":"start"', b'"event":"members"', b'"event":"thinned"')
+_KEPT_EVENTS = (b'"event":"start"', b'"event":"members"', b'"event":"thinned"')
 _ROUND = re.compile(rb'"round":(\d+)')
-_LEAST = 64 * 1024  # bytes: a shorter stretch is not worth a hole
-_KEEP_SIZE, _PUNCH_HOLE = 1, 2  # of fallocate(2)
+_MIN_HOLE = 64 * 1024  # bytes; a shorter range is not worth a hole
+_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE of fallocate(2)
+_PUNCH_HOLE = 2  # FALLOC_FL_PUNCH_HOLE
 
 
 class BoundedLog:
-    """The log at `path`, which may take `most` bytes of the disk. `thinned` is the end of its last hole."""
+    """The log at `path`, which may use `max_bytes` of disk space. `thinned` is the offset at which its last hole ends."""
 
-    def __init__(self, path: Path, most: int) -> None:
+    def __init__(self, path: Path, max_bytes: int) -> None:
         self._path = path
-        self._most = most
-        self.thinned = _last_hole(path)
+        self._max_bytes = max_bytes
+        self.thinned = _find_last_hole_end(path)
 
     def thin(self) -> None:
-        """If it takes too much room, drop old lines until it takes half of that.
+        """If the log is over its limit, drop old lines until it uses half of the limit.
 
-        Raises: OSError, also where the file system has no holes.
+        Raises: OSError, also if the file system does not support holes.
         """
         if not self._path.exists():
             return
         with self._path.open("rb+") as stream:
-            about = os.fstat(stream.fileno())
-            if about.st_blocks * 512 <= self._most:
+            file_stat = os.fstat(stream.fileno())
+            if file_stat.st_blocks * 512 <= self._max_bytes:
                 return
-            stream.seek(max(self.thinned, about.st_size - self._most // 2))
+            stream.seek(max(self.thinned, file_stat.st_size - self._max_bytes // 2))
             stream.readline()  # the rest of a line
             end = stream.tell()
             stream.seek(self.thinned)
             gap = _Gap(self.thinned)
             for line in iter(stream.readline, b""):
-                if any(word in line for word in _KEPT):
+                if any(event in line for event in _KEPT_EVENTS):
                     gap.drop(stream)
                     gap = _Gap(gap.end + len(line))
                 else:
@@ -62,17 +63,17 @@ class BoundedLog:
                 if gap.end >= end:
                     break
             gap.drop(stream)
-            self.thinned = end if gap.is_worth_a_hole else gap.start  # else its lines go with the next ones
+            self.thinned = end if gap.is_worth_a_hole else gap.start  # a small gap is dropped with the next one
 
 
 def log_bytes(env: Mapping[str, str]) -> int:
-    """Return how much of the disk a log may take.
+    """Return how much disk space a log may use.
 
     Raises: ConfigError.
     """
     setting = env.get("LOG_BYTES") or str(LOG_BYTES)
-    if not setting.isdecimal() or int(setting) < 2 * _LEAST:
-        raise ConfigError("LOG_BYTES", setting, f"at least {2 * _LEAST} bytes")
+    if not setting.isdecimal() or int(setting) < 2 * _MIN_HOLE:
+        raise ConfigError("LOG_BYTES", setting, f"at least {2 * _MIN_HOLE} bytes")
     return int(setting)
 
 
@@ -105,42 +106,44 @@ def _bound_logs(directory: Path, pattern: str, limit: int) -> None:
 
 
 class _Gap:
-    """Lines that follow each other and are to be dropped, from byte `start` to `end`."""
+    """A run of consecutive lines to be dropped, from offset `start` to `end`."""
 
     def __init__(self, start: int) -> None:
-        self.start = self.end = start
-        self._count = self._round = 0
-        self._event = b""
+        self.start = start
+        self.end = start
+        self._count = 0  # events
+        self._round = 0  # the highest round that they mention
+        self._last_event = b""
 
     def add(self, line: bytes) -> None:
-        """The next line."""
+        """Extend the gap by the next line."""
         self.end += len(line)
         if line.startswith(b'{"ts"'):
-            self._event = line
+            self._last_event = line
             self._count += 1
         if match := _ROUND.search(line):
             self._round = max(self._round, int(match[1]))
 
     @property
     def is_worth_a_hole(self) -> bool:
-        """Whether it has enough bytes to be dropped."""
-        return self.end - self.start >= _LEAST
+        """Whether the gap is large enough to be dropped."""
+        return self.end - self.start >= _MIN_HOLE
 
     def drop(self, stream: BinaryIO) -> None:
-        """Make a hole of them, and say at its end what was there."""
+        """Replace the lines with a hole that ends in a `thinned` event."""
         if not self.is_worth_a_hole:
             return
-        note = b"\n"  # whoever has read half a line of it ends that line here
-        last = votelog.decode(self._event)
+        trailer = b"\n"  # ends the line for a reader that had read only part of it
+        last = votelog.decode(self._last_event)
         if last is not None:
-            about = {name: last[name] for name in ("ts", "mono", "node", "event", "term") if name in last}
-            note += votelog.encode(about | {"event": "thinned", "count": self._count, "last": self._round})
+            header = {name: last[name] for name in ("ts", "mono", "node", "event", "term") if name in last}
+            trailer += votelog.encode(header | {"event": "thinned", "count": self._count, "last": self._round})
         punch_hole(stream.fileno(), self.start, self.end - self.start)
-        os.pwrite(stream.fileno(), note, self.end - len(note))
+        os.pwrite(stream.fileno(), trailer, self.end - len(trailer))
 
 
 def next_data(stream: BinaryIO, start: int) -> int:
-    """Go to byte `start` of a file, or to the end of the hole that is there; a hole up to the file's end is read as zeros."""
+    """Seek to `start`, or to the end of the hole there, and return the offset. A hole at the end of the file is not skipped."""
     try:
         return stream.seek(start, os.SEEK_DATA)
     except OSError as error:
@@ -149,8 +152,8 @@ def next_data(stream: BinaryIO, start: int) -> int:
         return stream.seek(start)
 
 
-def _last_hole(path: Path) -> int:
-    """Where the last hole ends that has data behind it; 0 if there is none."""
+def _find_last_hole_end(path: Path) -> int:
+    """Return the end of the last hole that is followed by data, or 0 if there is none."""
     end = 0
     if path.exists():
         with path.open("rb") as stream:
@@ -163,7 +166,7 @@ def _last_hole(path: Path) -> int:
 
 
 def punch_hole(handle: int, start: int, size: int) -> None:
-    """Give these bytes back to the disk; from then on they are zeros. Python has no function for that.
+    """Free a range of a file, which then reads as zeros. Python has no function for this.
 
     Raises: OSError.
     """
@@ -174,5 +177,5 @@ def punch_hole(handle: int, start: int, size: int) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     fallocate = getattr(libc, "fallocate64", None) or libc.fallocate
     if fallocate(handle, _KEEP_SIZE | _PUNCH_HOLE, ctypes.c_longlong(start), ctypes.c_longlong(size)):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))

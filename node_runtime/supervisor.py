@@ -1,13 +1,13 @@
-"""The parent of a service on another host: `python -m node_runtime supervise COMMAND…`.
+"""`python -m node_runtime supervise COMMAND…`: the parent process of a service on another host.
 
-It starts the command, keeps its output in a file, and does for the operator what Docker Swarm cannot do on another host:
-signals, the log, files, and commands beside the service (docs/PROTOCOL.md, operator port). It answers while the service is
-paused or has ended.
+It starts the command and writes its output to a file. For the operator, it does what Docker Swarm cannot do on another host:
+send signals, read the log, transfer files, and run commands next to the service (docs/PROTOCOL.md, operator port). It keeps
+answering while the service is paused or has exited.
 
-Everything lies below `STATE_DIR`, the one volume of the service: `log-<RUN>`, of which about `LOG_BYTES` are kept, and
-directories for the journal and the file. If
-`START_IF` names a file there that is missing, only the operator starts the command: a volume that was lost comes back empty,
-and a node without its journal must not vote as if it were new.
+Everything is stored under `STATE_DIR`, the service's only volume: the directories for the journal and the file, and
+`log-<RUN>`, which is limited to about `LOG_BYTES`. If `START_IF` names a file there that is missing, the command starts only on
+the operator's request. This is because a lost volume comes back empty, and a node without its journal must not vote as if it
+were new.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from node_runtime.protocol.config import Address, tls_files
 
 PIECE = 4 * 1024 * 1024  # bytes of a file in one reply
 LOG = "log-"
-_GRACE = 4.0  # seconds between SIGTERM and SIGKILL when the container is stopped; Docker allows a second more
-_POLL = 0.02
-_PROGRAMS = ("client", "bench", "ctl")  # what may be run beside the service
+_GRACE_S = 4.0  # seconds between SIGTERM and SIGKILL when the container is stopped; Docker allows a second more
+_POLL_S = 0.02
+_PROGRAMS = ("client", "bench", "ctl")  # what may be run next to the service
 
 
 class RequestRefused(Exception):
-    """The service is not in a state for that, or the request makes no sense."""
+    """The request is invalid, or not possible in the service's current state."""
 
 
 class Child:
-    """The supervised program. `log` gets all that it writes, across restarts."""
+    """The supervised program. Its output is appended to `log`, across restarts."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         self._command = command
@@ -57,7 +57,7 @@ class Child:
 
     @property
     def state(self) -> str:
-        """In docker's words: created, running, paused or exited."""
+        """The state, as Docker names it: created, running, paused or exited."""
         if self._process is None:
             return "created"
         if self._process.poll() is not None:
@@ -66,32 +66,41 @@ class Child:
 
     @property
     def exit_code(self) -> int | None:
-        """As in docker: 137 after SIGKILL."""
-        code = self._process.poll() if self._process is not None else None
-        return code if code is None or code >= 0 else 128 - code
+        """The exit code as Docker reports it (137 after SIGKILL), or None if the program has not exited."""
+        if self._process is None:
+            return None
+        code = self._process.poll()
+        if code is not None and code < 0:  # killed by signal -code
+            return 128 - code
+        return code
 
     @property
     def pid(self) -> int | None:
-        """The process, while there is one."""
-        return self._process.pid if self._process is not None and self._process.poll() is None else None
+        """The process id, or None if there is no process."""
+        if self._process is None or self._process.poll() is not None:
+            return None
+        return self._process.pid
 
     def start(self) -> None:
-        """Start it unless it runs.
+        """Start the program unless it is running.
 
-        Raises: Refused where it is paused, OSError.
+        Raises: RequestRefused if it is paused or there is no command, OSError.
         """
         with self._lock:
-            if self.state == "paused" or not self._command:
-                raise RequestRefused("it is paused" if self._command else "there is nothing to start")
+            if not self._command:
+                raise RequestRefused("there is nothing to start")
+            if self.state == "paused":
+                raise RequestRefused("it is paused")
             if self.state != "running":
                 with self._log.open("ab", buffering=0) as log:
                     self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-                self._is_paused, self.started = False, time.time()
+                self._is_paused = False
+                self.started = time.time()
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal; SIGSTOP and SIGCONT have taken effect when this returns.
+        """Send a signal. SIGSTOP and SIGCONT have taken effect when this returns.
 
-        Raises: Refused where it does not run.
+        Raises: RequestRefused if the program is not running.
         """
         with self._lock:
             if self._process is None or self.state not in {"running", "paused"}:
@@ -103,11 +112,11 @@ class Child:
                 self._is_paused = number == signal.SIGSTOP
 
     def end(self, grace: float) -> None:
-        """SIGTERM, for a paused one too, then SIGKILL after `grace` seconds; returns when it has ended."""
+        """Send SIGTERM, even to a paused program, then SIGKILL after `grace` seconds. Wait until it has exited."""
         process = self._process
         if process is None:
             return
-        with contextlib.suppress(RequestRefused):  # it has ended by itself
+        with contextlib.suppress(RequestRefused):  # it has exited already
             self.signal(signal.SIGTERM)
             self.signal(signal.SIGCONT)
         try:
@@ -117,17 +126,17 @@ class Child:
             process.wait()
 
     def kill(self) -> None:
-        """SIGKILL; returns when it has ended.
+        """Send SIGKILL, and wait until the program has exited.
 
-        Raises: Refused where it does not run.
+        Raises: RequestRefused if it is not running.
         """
         self.signal(signal.SIGKILL)
-        assert self._process is not None  # it has got the signal
+        assert self._process is not None  # or `signal` would have raised
         self._process.wait()
 
 
 class Supervisor:
-    """Carries out what the operator asks for. `answer` is called by several threads."""
+    """Handles the operator's requests. `answer` is called from several threads."""
 
     def __init__(self, root: Path, child: Child, log: Path, bounded: BoundedLog, environment: Mapping[str, str]) -> None:
         self._root = root.resolve()
@@ -135,94 +144,99 @@ class Supervisor:
         self._log = log
         self._bounded = bounded
         self._environment = environment
-        self._deeds: dict[str, Callable[[dict[str, object], bytes], Reply]] = {
-            "look": self._look,
+        self._handlers: dict[str, Callable[[dict[str, object], bytes], Reply]] = {
+            "look": self._inspect,
             "start": self._start,
-            "stop": lambda request, _body: self._done(lambda: child.end(_seconds(request, 10.0))),
-            "kill": lambda _request, _body: self._done(child.kill),
-            "pause": lambda _request, _body: self._done(lambda: child.signal(signal.SIGSTOP)),
-            "unpause": lambda _request, _body: self._done(lambda: child.signal(signal.SIGCONT)),
-            "admin": self._admin,
-            "files": self._files,
+            "stop": lambda request, _body: self._apply(lambda: child.end(_parse_seconds(request, 10.0))),
+            "kill": lambda _request, _body: self._apply(child.kill),
+            "pause": lambda _request, _body: self._apply(lambda: child.signal(signal.SIGSTOP)),
+            "unpause": lambda _request, _body: self._apply(lambda: child.signal(signal.SIGCONT)),
+            "admin": self._forward_to_admin,
+            "files": self._list_files,
             "read": self._read,
             "write": self._write,
             "run": self._run,
-            "reach": self._reach,
+            "reach": self._check_reachable,
             "clear": self._clear,
         }
 
     def answer(self, request: dict[str, object], body: bytes) -> Reply:
-        """The reply to one request; what cannot be done is `{"ok": false, "error": …}`."""
-        deed = self._deeds.get(str(request.get("op")))
-        if deed is None:
-            return {"ok": False, "error": f"op is {request.get('op')!r}. It must be one of {', '.join(self._deeds)}."}, b""
+        """Return the reply to one request. A failure is returned as `{"ok": false, "error": …}`."""
+        handler = self._handlers.get(str(request.get("op")))
+        if handler is None:
+            return {"ok": False, "error": f"op is {request.get('op')!r}. It must be one of {', '.join(self._handlers)}."}, b""
         try:
-            return deed(request, body)
+            return handler(request, body)
         except (RequestRefused, OSError, ValueError, TypeError) as error:
             return {"ok": False, "error": str(error) or type(error).__name__, "kind": type(error).__name__}, b""
 
-    def _done(self, deed: Callable[[], None]) -> Reply:
-        deed()
-        return self._look({}, b"")
+    def _apply(self, action: Callable[[], None]) -> Reply:
+        action()
+        return self._inspect({}, b"")
 
     def _start(self, request: dict[str, object], _body: bytes) -> Reply:
-        """Start the service. `joins`: a node's new journal takes the place of another one, so it is no first member."""
+        """Start the service. With `joins`, mark a new node as a replacement, so that it does not act as a founding member."""
         if request.get("joins") is True and self._child.state == "created":
-            storage, inherited = OsStorage(), self._environment
-            marks = f"{inherited['SHARED_DIR']}/{MARK_DIR}/{inherited['CLUSTER']}"
-            make_dir(storage, marks)
-            storage.close(create_durably(storage, marks, f"node_{inherited['ID']}", REPLACED))
-        return self._done(self._child.start)
+            storage = OsStorage()
+            env = self._environment
+            marker_dir = f"{env['SHARED_DIR']}/{MARK_DIR}/{env['CLUSTER']}"
+            make_dir(storage, marker_dir)
+            storage.close(create_durably(storage, marker_dir, f"node_{env['ID']}", REPLACED))
+        return self._apply(self._child.start)
 
-    def _look(self, _request: dict[str, object], _body: bytes) -> Reply:
+    def _inspect(self, _request: dict[str, object], _body: bytes) -> Reply:
         child = self._child
         size = self._log.stat().st_size if self._log.exists() else 0
-        facts = {"state": child.state, "exit_code": child.exit_code, "pid": child.pid, "started": child.started}
-        return {"ok": True, **facts, "log": self._log.name, "log_size": size, "thinned": self._bounded.thinned}, b""
+        status = {"state": child.state, "exit_code": child.exit_code, "pid": child.pid, "started": child.started}
+        return {"ok": True, **status, "log": self._log.name, "log_size": size, "thinned": self._bounded.thinned}, b""
 
-    def _admin(self, request: dict[str, object], _body: bytes) -> Reply:
+    def _forward_to_admin(self, request: dict[str, object], _body: bytes) -> Reply:
         """Pass a request on to the node's admin socket."""
         if self._child.state != "running":
             raise RequestRefused(f"it is {self._child.state}")
-        asked = request.get("request")
-        if not isinstance(asked, dict):
+        admin_request = request.get("request")
+        if not isinstance(admin_request, dict):
             raise ValueError("`request` must be an object")
-        return {"ok": True, "answer": control.ask(self._environment["DATA_DIR"], asked, _seconds(request, 5.0))}, b""
+        return {
+            "ok": True,
+            "answer": control.ask(self._environment["DATA_DIR"], admin_request, _parse_seconds(request, 5.0)),
+        }, b""
 
-    def _files(self, _request: dict[str, object], _body: bytes) -> Reply:
-        """Every regular file, with its size and the time of its last change in nanoseconds."""
+    def _list_files(self, _request: dict[str, object], _body: bytes) -> Reply:
+        """List every regular file, with its size and its modification time in nanoseconds."""
         files = []
         for directory, _, names in os.walk(self._root):
             for name in names:
                 path = Path(directory, name)
                 with contextlib.suppress(FileNotFoundError):  # renamed or removed just now
                     if path.is_file() and not path.is_symlink():
-                        about = path.stat()
-                        files.append([str(path.relative_to(self._root)), about.st_size, about.st_mtime_ns])
+                        file_stat = path.stat()
+                        files.append([str(path.relative_to(self._root)), file_stat.st_size, file_stat.st_mtime_ns])
         return {"ok": True, "files": sorted(files)}, b""
 
     def _read(self, request: dict[str, object], _body: bytes) -> Reply:
-        """A piece of a file, from the next byte that is not in a hole, without the zeros at its end.
+        """Return a chunk of a file. A hole at `start` is skipped, and trailing zeros are left out of the body.
 
-        `wait`: seconds to wait where there is nothing yet.
+        If there is no data at `start` yet, wait for up to `wait` seconds.
         """
-        path = self._inside(request)
-        start, until = int(str(request.get("start", 0))), time.monotonic() + min(_seconds(request, 0.0, "wait"), 10.0)
-        while path.stat().st_size <= start and time.monotonic() < until and self._child.state in {"running", "paused"}:
-            time.sleep(_POLL)
+        path = self._resolve_file(request)
+        start = int(str(request.get("start", 0)))
+        deadline = time.monotonic() + min(_parse_seconds(request, 0.0, "wait"), 10.0)
+        while path.stat().st_size <= start and time.monotonic() < deadline and self._child.state in {"running", "paused"}:
+            time.sleep(_POLL_S)
         with path.open("rb") as stream:
             start = next_data(stream, start)
-            piece = stream.read(PIECE)
-        return {"ok": True, "start": start, "length": len(piece)}, piece.rstrip(b"\0")
+            chunk = stream.read(PIECE)
+        return {"ok": True, "start": start, "length": len(chunk)}, chunk.rstrip(b"\0")
 
     def _write(self, request: dict[str, object], body: bytes) -> Reply:
-        """Store a part of a file for a service that has never run: `body`, then zeros up to `length` bytes.
+        """Write part of a file for a service that has never run: `body`, padded with zeros to `length` bytes.
 
-        The file gets its name when the `last` part is on the disk.
+        The file has a temporary name until the `last` part is on disk.
         """
         if self._child.state != "created":
             raise RequestRefused(f"it is {self._child.state}")
-        path = self._inside(request)
+        path = self._resolve_file(request)
         if path == self._root:
             raise ValueError("`file` must name a file")
         start = int(str(request.get("start", 0)))
@@ -240,7 +254,7 @@ class Supervisor:
             storage.fsync_dir(str(path.parent))
         return {"ok": True}, b""
 
-    def _inside(self, request: dict[str, object]) -> Path:
+    def _resolve_file(self, request: dict[str, object]) -> Path:
         path = (self._root / str(request.get("file"))).resolve()
         if not path.is_relative_to(self._root):
             raise ValueError("this file is not the service's")
@@ -248,22 +262,25 @@ class Supervisor:
 
     def _run(self, request: dict[str, object], body: bytes) -> Reply:
         """Run one of votesync's own programs with the service's environment and `body` as its input."""
-        words = request.get("command")
-        if not isinstance(words, list) or words[:1] not in ([name] for name in _PROGRAMS):
+        args = request.get("command")
+        if not isinstance(args, list) or not args or args[0] not in _PROGRAMS:
             raise ValueError(f"only {', '.join(_PROGRAMS)} can be run")
-        command = [sys.executable, "-m", "node_runtime", *map(str, words)]
+        command = [sys.executable, "-m", "node_runtime", *map(str, args)]
         try:
-            done = subprocess.run(
-                command, input=body, capture_output=True, timeout=_seconds(request, 10.0), env=self._environment
+            result = subprocess.run(
+                command, input=body, capture_output=True, timeout=_parse_seconds(request, 10.0), env=self._environment
             )
         except subprocess.TimeoutExpired:
             return {"ok": False, "error": "it did not finish in time", "kind": "TimeoutError"}, b""
-        return {"ok": True, "code": done.returncode, "stdout": len(done.stdout)}, done.stdout + done.stderr
+        return {"ok": True, "code": result.returncode, "stdout": len(result.stdout)}, result.stdout + result.stderr
 
-    def _reach(self, request: dict[str, object], _body: bytes) -> Reply:
-        """Whether a TCP port can be reached from this host: raises OSError where it cannot."""
+    def _check_reachable(self, request: dict[str, object], _body: bytes) -> Reply:
+        """Check that a TCP port can be reached from this host.
+
+        Raises: OSError if it cannot.
+        """
         address = (str(request.get("host")), int(str(request.get("port"))))
-        with socket.create_connection(address, _seconds(request, 3.0)):
+        with socket.create_connection(address, _parse_seconds(request, 3.0)):
             return {"ok": True}, b""
 
     def _clear(self, _request: dict[str, object], _body: bytes) -> Reply:
@@ -278,17 +295,19 @@ class Supervisor:
         return {"ok": True}, b""
 
 
-def _seconds(request: dict[str, object], usual: float, name: str = "timeout") -> float:
-    return min(max(float(str(request.get(name, usual))), 0.0), 86_400.0)
+def _parse_seconds(request: dict[str, object], default: float, name: str = "timeout") -> float:
+    """Return a duration from a request, clamped to between zero and one day."""
+    seconds = float(str(request.get(name, default)))
+    return min(max(seconds, 0.0), 86_400.0)
 
 
 def main(command: Sequence[str], env: Mapping[str, str]) -> int:
-    """Supervise until SIGTERM; the exit codes are those of a node."""
+    """Supervise the command until SIGTERM or SIGINT. The exit codes are those of a node."""
     ended = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: ended.set())
     try:
-        child, log = _begin(command, env)
+        child, log = _set_up(command, env)
     except NodeError as error:
         sys.stderr.write(f"votesync supervisor: {error}\n")
         return error.exit_code
@@ -301,28 +320,30 @@ def main(command: Sequence[str], env: Mapping[str, str]) -> int:
         except OSError as error:
             if error.errno in SHORTAGES:
                 continue
-            sys.stderr.write(f"votesync supervisor: the log grows on: {error}\n")
+            sys.stderr.write(f"votesync supervisor: cannot limit the size of the log: {error}\n")
             ended.wait()
-    child.end(_GRACE)
+    child.end(_GRACE_S)
     return 0
 
 
-def _begin(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, BoundedLog]:
+def _set_up(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, BoundedLog]:
     port = env.get("SUPERVISOR_PORT", "")
     if not port.isdecimal() or not 0 < int(port) < 65536:
         raise ConfigError("SUPERVISOR_PORT", port, "a port")
-    root, run = Path(env.get("STATE_DIR") or "/var/lib/votesync"), env.get("RUN") or "0"
+    root = Path(env.get("STATE_DIR") or "/var/lib/votesync")
+    run = env.get("RUN") or "0"
     log = root / f"{LOG}{run}"
     root.mkdir(parents=True, exist_ok=True)
     for old in root.glob(f"{LOG}*"):
         if old != log:
             old.unlink()  # of a service that was removed
-    child, bounded = Child(command, log), BoundedLog(log, log_bytes(env))
+    child = Child(command, log)
+    bounded = BoundedLog(log, log_bytes(env))
     address = Address(env.get("BIND", "127.0.0.1"), int(port))
     answer = Supervisor(root, child, log, bounded, env).answer
-    served = OperatorPort(address, env.get("CLUSTER", "votesync"), tls_files(env), answer)
-    needed = env.get("START_IF")
-    if command and (not needed or (root / needed).exists()):
+    operator_port = OperatorPort(address, env.get("CLUSTER", "votesync"), tls_files(env), answer)
+    required_file = env.get("START_IF")
+    if command and (not required_file or (root / required_file).exists()):
         child.start()
-    served.open()
+    operator_port.open()
     return child, bounded

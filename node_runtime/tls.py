@@ -1,7 +1,7 @@
-"""TLS between nodes, and to their clients and operators: who may connect, and who is at the other end.
+"""TLS between nodes, and to their clients and operators: contexts, tokens, and the identity of the other side.
 
-Certificates name a cluster and a place in it, not where that is. They have no end date, since the members decide who is one of
-them, and no clock does. All come from one authority, which `votesync up` makes.
+A certificate names a cluster, a role and an id, not an address. It never expires, because the members decide who belongs to the
+cluster, not a clock. All certificates are signed by one authority, which `votesync up` creates.
 """
 
 from __future__ import annotations
@@ -22,20 +22,21 @@ _URI = re.compile(r"votesync://([a-z0-9][a-z0-9_-]{0,62})/(node|client|operator)
 NODE_NAME = "votesync"  # the host name in the certificate of every node, for programs that cannot check anything else
 LEAST_TOKEN = 16
 READ_TOKEN = "read_token"  # the name of the file with the token for reading
-_PEM = "-----BEGIN "
-_PUBLIC_KEY_AT = 6  # its place in a certificate, behind version, number, algorithm, issuer, validity and subject
+_PEM_PREFIX = "-----BEGIN "
+_VERSION_TAG = 0xA0  # of the first field in a certificate; X.509 version 1 does not have that field
+_PUBLIC_KEY_INDEX = 6  # its position in a certificate, after version, serial number, algorithm, issuer, validity and subject
 
 
 class TlsError(NodeError):
-    """A certificate, key or token cannot be used, or the other side is not who it has to be."""
+    """A certificate, key or token is unusable, or the other side has the wrong identity."""
 
     exit_code = 4
 
 
 class Identity(NamedTuple):
-    """Who a certificate was made for. `id` is that of the node or client, 0 for the operator.
+    """The owner of a certificate.
 
-    `key` is the SHA-256 of the public key.
+    `id` is that of the node or client, or 0 for the operator. `key` is the SHA-256 of the public key.
     """
 
     cluster: str
@@ -45,38 +46,40 @@ class Identity(NamedTuple):
 
 
 def uri_of(cluster: str, role: Role, number: int = 0) -> str:
-    """The name in a certificate."""
+    """Return the URI that names the owner in a certificate."""
     return f"votesync://{cluster}/{role}/{number}"
 
 
 def server_context(files: TlsFiles, *, guests: bool = False) -> ssl.SSLContext:
-    """For the side that accepts connections. Only holders of a certificate get in, or anybody if it takes `guests`.
+    """Create the context for accepting connections. It requires a certificate, unless `allow_anonymous` is set.
 
-    Raises: TlsError if a file is missing or is not what it should be.
+    Raises: TlsError if a file is missing or invalid.
     """
-    context = _context(ssl.PROTOCOL_TLS_SERVER, files.ca, files)
+    context = _create_context(ssl.PROTOCOL_TLS_SERVER, files.ca, files)
     context.verify_mode = ssl.CERT_NONE if guests else ssl.CERT_REQUIRED
-    context.num_tickets = 0  # a session that is resumed shows no certificate, and might outlive a membership
+    context.num_tickets = 0  # a resumed session presents no certificate, so it could outlive a membership
     return context
 
 
 def client_context(authority: str, files: TlsFiles | None = None) -> ssl.SSLContext:
-    """For the side that connects; `authority` is its certificate, or the path to it. Ask `identity` who the other side is.
+    """Create the context for opening connections. `authority` is the CA certificate, as PEM text or as a path.
 
-    Raises: TlsError if a file is missing or is not what it should be.
+    Host names are not checked: call `peer_identity` to find out who the server is.
+
+    Raises: TlsError if a file is missing or invalid.
     """
-    return _context(ssl.PROTOCOL_TLS_CLIENT, authority, files)
+    return _create_context(ssl.PROTOCOL_TLS_CLIENT, authority, files)
 
 
 def key_of(certificate: str) -> bytes:
-    """The SHA-256 of the public key in a certificate, given as PEM."""
-    return _key_of(ssl.PEM_cert_to_DER_cert(certificate))
+    """Return the SHA-256 of the public key in a PEM certificate."""
+    return _hash_public_key(ssl.PEM_cert_to_DER_cert(certificate))
 
 
 def read_token(path: str) -> str:
-    """The clients' token in a file.
+    """Read a client token from a file.
 
-    Raises: TlsError if there is none.
+    Raises: TlsError if the file is unreadable or the token is too short.
     """
     try:
         with open(path, encoding="ascii") as file:
@@ -89,7 +92,7 @@ def read_token(path: str) -> str:
 
 
 def find_read_token(token_file: str) -> str | None:
-    """Return the token for reading, which lies next to the token for writing, or None if there is none.
+    """Return the read token, whose file is next to that of the write token, or None if there is none.
 
     Raises: TlsError if the file cannot be used.
     """
@@ -98,30 +101,32 @@ def find_read_token(token_file: str) -> str | None:
 
 
 def monitoring_token(token: str) -> str:
-    """What a monitoring tool shows instead of the clients' token: it can read health and metrics with it, but not write."""
+    """Derive the token for monitoring tools from the clients' token. It grants access to health and metrics only."""
     return hmac.new(token.encode(), b"monitoring", "sha256").hexdigest()
 
 
 def identity(connection: ssl.SSLObject | ssl.SSLSocket) -> Identity:
-    """Who the other side is, after the handshake.
+    """Return the identity of the other side. The handshake must be complete.
 
-    Raises: TlsError if it showed no certificate, or one that is not votesync's.
+    Raises: TlsError if it presented no certificate, or one that votesync did not issue.
     """
     names = (connection.getpeercert() or {}).get("subjectAltName", ())
     matches = [_URI.match(str(name[1])) for name in names if name[0] == "URI"]
+    if not names:
+        raise TlsError("no certificate was shown")
     if len(matches) != 1 or matches[0] is None:
-        raise TlsError("the certificate is not of a votesync cluster" if names else "no certificate was shown")
+        raise TlsError("the certificate is not of a votesync cluster")
     cluster, role, number = matches[0].groups()
-    return Identity(cluster, cast("Role", role), int(number), _key_of(connection.getpeercert(True) or b""))
+    return Identity(cluster, cast("Role", role), int(number), _hash_public_key(connection.getpeercert(True) or b""))
 
 
-def _context(protocol: int, authority: str, files: TlsFiles | None) -> ssl.SSLContext:
+def _create_context(protocol: int, authority: str, files: TlsFiles | None) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     path = authority
     try:
-        if authority.startswith(_PEM):
+        if authority.startswith(_PEM_PREFIX):
             path = "the authority's certificate"
             context.load_verify_locations(cadata=authority)
         else:
@@ -134,21 +139,24 @@ def _context(protocol: int, authority: str, files: TlsFiles | None) -> ssl.SSLCo
     return context
 
 
-def _key_of(certificate: bytes) -> bytes:
-    """The SHA-256 of the public key with its algorithm, as `openssl` and browsers hash it to pin a key."""
-    _, start, _ = _element(certificate, 0)
-    _, at, _ = _element(certificate, start)
-    if certificate[at] != 0xA0:
+def _hash_public_key(certificate: bytes) -> bytes:
+    """Return the SHA-256 of a DER certificate's SubjectPublicKeyInfo, which `openssl` and browsers also use to pin a key."""
+    signed_part, _ = _content_range(certificate, 0)
+    offset, _ = _content_range(certificate, signed_part)
+    if certificate[offset] != _VERSION_TAG:
         raise TlsError("the certificate is of an old version")
-    for _ in range(_PUBLIC_KEY_AT):
-        at = _element(certificate, at)[2]
-    return hashlib.sha256(certificate[at : _element(certificate, at)[2]]).digest()
+    for _ in range(_PUBLIC_KEY_INDEX):
+        _, offset = _content_range(certificate, offset)
+    _, end = _content_range(certificate, offset)
+    return hashlib.sha256(certificate[offset:end]).digest()
 
 
-def _element(data: bytes, at: int) -> tuple[int, int, int]:
-    """The DER element at `at`: its tag, where its content starts, and where it ends. OpenSSL has parsed the data before."""
-    length, start = data[at + 1], at + 2
-    if length > 0x80:
-        size = length - 0x80
-        length, start = int.from_bytes(data[start : start + size], "big"), start + size
-    return data[at], start, start + length
+def _content_range(data: bytes, offset: int) -> tuple[int, int]:
+    """Return the start and end of the content of the DER element at `offset`. OpenSSL has already validated the data."""
+    length = data[offset + 1]
+    start = offset + 2  # after the tag and the length
+    if length > 0x80:  # long form: the low bits say how many bytes the length has
+        length_size = length - 0x80
+        length = int.from_bytes(data[start : start + length_size], "big")
+        start += length_size
+    return start, start + length

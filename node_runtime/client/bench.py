@@ -1,7 +1,7 @@
-"""`python -m node_runtime bench`: loads running nodes through the client port, and counts the acknowledged messages.
+"""`python -m node_runtime bench`: generates load on running nodes, and counts the acknowledged messages.
 
-A client is a connection with a session of its own that keeps `in_flight` messages unacknowledged. What it may send
-when answers have come goes out as one batch. A client whose node goes away continues at the next one.
+Each client is a connection with its own session, and keeps `in_flight` messages unacknowledged. When acks arrive, it sends the
+same number of new messages as one batch. A client that loses its node continues at the next one.
 """
 
 from __future__ import annotations
@@ -27,89 +27,103 @@ from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import HISTORY_DIR, Address, parse_peers
 from node_runtime.protocol.messages import NodeId
 
-_LINE = 60 * 1024  # bytes of one request, below the 64 KiB that a node takes
-_one_ack = re.compile(rb'{"ok":true,"session":"[^"]*","seq":([0-9]+),.*\n').fullmatch
+_MAX_REQUEST = 60 * 1024  # bytes of one request, below a node's limit of 64 KiB
+_match_single_ack = re.compile(rb'{"ok":true,"session":"[^"]*","seq":([0-9]+),.*\n').fullmatch
 
 
 class VotesyncWire:
-    """The native protocol: a line for one message, a batch for more. `nodes` are those that it speaks to, in turn."""
+    """The `BenchProtocol` for votesync's JSON Lines. `nodes` are the ids of the nodes that the client tries, in order."""
 
     def __init__(
         self, session: str, size: int, token: str | None = None, notes: Notes | None = None, nodes: Sequence[NodeId] = (0,)
     ) -> None:
         self._token = token
-        self._notes, self._nodes, self._turn = notes, nodes, 0
+        self._record = notes
+        self._nodes = nodes
+        self._reconnects = 0
         self._session = session
         self._size = size
-        self._next = 1
+        self._next_seq = 1
         self._acked = 0
-        self._rest = b""
-        self._single = f'{{"op":"append","session":"{session}","seq":%d,"time":%d,"message":"%0{size}d"}}\n'.encode()
-        self._batch = f'{{"op":"append","session":"{session}","seq":%d,"messages":[%s]}}\n'
-        self._most = max(1, _LINE // (size + 24))
+        self._partial_line = b""
+        self._single_template = f'{{"op":"append","session":"{session}","seq":%d,"time":%d,"message":"%0{size}d"}}\n'.encode()
+        self._batch_template = f'{{"op":"append","session":"{session}","seq":%d,"messages":[%s]}}\n'
+        self._max_batch = max(1, _MAX_REQUEST // (size + 24))
 
     def greet(self) -> bytes:
-        """A new session needs no handshake, except where nodes want a token."""
-        return b"" if self._token is None else hello_request(self._session, token=self._token)
+        """Return a `hello` if the nodes require a token. Otherwise a new session needs no handshake."""
+        if self._token is None:
+            return b""
+        return hello_request(self._session, token=self._token)
 
     def again(self) -> bytes:
-        """Unacknowledged messages are sent again with the same numbers, so nothing is written twice."""
-        self._rest, self._next = b"", self._acked + 1
-        self._turn += 1  # the lane tries one node after the other
+        """Return a `hello`, and rewind to the first unacknowledged message. Reusing the numbers prevents duplicates."""
+        self._partial_line = b""
+        self._next_seq = self._acked + 1
+        self._reconnects += 1  # the client moves on to the next node
         return hello_request(self._session, token=self._token)
 
     def requests(self, count: int) -> bytes:
-        """See `Wire`. A text is the number of its message; messages of a call have the same time, which numbers order."""
-        first, size, stamp = self._next, self._size, time.time_ns() // 1000
-        self._next += count
-        if self._notes is not None:
-            if first <= self._notes.last:
-                return self._once_more(first, count)
-            self._notes.sent(first, count, stamp, self._node)
+        """Return the next `count` messages. Their texts are their numbers, and they all have the same time."""
+        first = self._next_seq
+        size = self._size
+        stamp = time.time_ns() // 1000
+        self._next_seq += count
+        if self._record is not None:
+            if first <= self._record.last:
+                return self._resend(first, count)
+            self._record.sent(first, count, stamp, self._node)
         if count == 1:
-            return self._single % (first, stamp, first)
+            return self._single_template % (first, stamp, first)
         lines = []
-        for start in range(first, first + count, self._most):
-            pairs = ",".join([f'[{stamp},"{seq:0>{size}}"]' for seq in range(start, min(start + self._most, first + count))])
-            lines.append(self._batch % (start, pairs))
+        for start in range(first, first + count, self._max_batch):
+            stop = min(start + self._max_batch, first + count)
+            pairs = ",".join([f'[{stamp},"{seq:0>{size}}"]' for seq in range(start, stop)])
+            lines.append(self._batch_template % (start, pairs))
         return "".join(lines).encode()
 
     @property
     def _node(self) -> NodeId:
-        return self._nodes[self._turn % len(self._nodes)]
+        return self._nodes[self._reconnects % len(self._nodes)]
 
-    def _once_more(self, first: int, count: int) -> bytes:
-        """Messages that were sent before, with the times that they had, for the history; then new ones."""
-        assert self._notes is not None
-        last = min(first + count - 1, self._notes.last)
-        stamps = enumerate(self._notes.sent_again(first, last, self._node), first)
-        again = b"".join(self._single % (seq, stamp, seq) for seq, stamp in stamps)
-        self._next = last + 1
-        return again + (self.requests(first + count - 1 - last) if last < first + count - 1 else b"")
+    def _resend(self, first: int, count: int) -> bytes:
+        """Return `count` messages, of which the first were sent before. Those keep their times, to match the history."""
+        assert self._record is not None
+        last = first + count - 1
+        last_resent = min(last, self._record.last)
+        stamps = self._record.sent_again(first, last_resent, self._node)
+        data = b"".join(self._single_template % (seq, stamp, seq) for seq, stamp in enumerate(stamps, first))
+        self._next_seq = last_resent + 1
+        if last_resent < last:
+            data += self.requests(last - last_resent)
+        return data
 
     def feed(self, data: bytes) -> tuple[int, bytes]:
-        """See `Wire`. Acks are cumulative: a session's messages are decided in order."""
-        if not self._rest and (ack := _one_ack(data)):  # mostly one line, read at a glance
-            return self._took(int(ack[1]))
-        *lines, self._rest = (self._rest + data).split(b"\n")
+        """See `BenchProtocol`. Acks are cumulative, because a session's messages are decided in order."""
+        if not self._partial_line and (
+            ack := _match_single_ack(data)
+        ):  # fast path: usually it is one ack, which needs no JSON parser
+            return self._advance_acked(int(ack[1]))
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         acked = self._acked
         for line in lines:
             reply: dict[str, Any] = json.loads(line)
             if not reply["ok"]:
                 raise WireError(str(reply.get("code", "refused")))
             acked = max(acked, reply.get("seq") or reply.get("last_seq") or 0)
-        return self._took(acked)
+        return self._advance_acked(acked)
 
-    def _took(self, acked: int) -> tuple[int, bytes]:
-        """Everything up to this number is acknowledged."""
+    def _advance_acked(self, acked: int) -> tuple[int, bytes]:
+        """Record that all messages up to `acked` are acknowledged. Return the result for `feed`."""
         if acked <= self._acked:
             return 0, b""
-        news, self._acked = acked - self._acked, acked
-        if self._next <= acked:
-            self._next = acked + 1
-        if self._notes is not None:
-            self._notes.acked(acked)
-        return news, b""
+        newly_acked = acked - self._acked
+        self._acked = acked
+        if self._next_seq <= acked:
+            self._next_seq = acked + 1
+        if self._record is not None:
+            self._record.acked(acked)
+        return newly_acked, b""
 
 
 def run(
@@ -121,44 +135,48 @@ def run(
     nodes: Sequence[NodeId] = (),
     history: Path | None = None,
 ) -> dict[str, Any]:
-    """Load votesync's nodes; client i connects to address i, wrapping around. Returns `report`.
+    """Run the benchmark, and return its `summarize` result. Client i connects to address i, wrapping around.
 
-    `history` is the directory for what `verify` needs to check the messages; `nodes` are then the ids of the nodes there. The
-    result has how many messages were `noted`.
-    Raises: OSError where a node cannot be reached at first.
+    If `history` is given, the history for `verify` is written to that directory, and `nodes` must be the ids that belong to
+    `addresses`. The result's `history_fields` is then the number of messages in the history.
+
+    Raises: OSError if a node cannot be reached at the start.
     """
-    notes: list[Notes] = []
+    records: list[Notes] = []
 
-    def lane(client: int) -> Callable[[Tally], Lane]:
-        at, session = client % len(addresses), f"{name}.{first + client}"
-        own_first = [*addresses[at:], *addresses[:at]]
+    def make_client_factory(client: int) -> Callable[[Tally], Lane]:
+        session = f"{name}.{first + client}"
+        home = client % len(addresses)
+        rotated_addresses = [*addresses[home:], *addresses[:home]]
+        rotated_nodes = [*nodes[home:], *nodes[:home]]
+        record = None
         if history is not None:
-            notes.append(Notes(session, plan.size, bench_history.room_for(plan.clients, plan.size)))
-        noted = notes[-1] if notes else None
-        wire = VotesyncWire(session, plan.size, credentials.token, noted, [*nodes[at:], *nodes[:at]])
-        return lambda tally: Lane(wire, own_first, plan.in_flight, tally, credentials.tls)
+            record = Notes(session, plan.size, bench_history.room_for(plan.clients, plan.size))
+            records.append(record)
+        protocol = VotesyncWire(session, plan.size, credentials.token, record, rotated_nodes)
+        return lambda stats: Lane(protocol, rotated_addresses, plan.in_flight, stats, credentials.tls)
 
-    load = Load(plan, [lane(client) for client in range(plan.clients)], endure=True)
+    load = Load(plan, [make_client_factory(client) for client in range(plan.clients)], endure=True)
     try:
         load.run()
     finally:
-        noted = _kept(history, f"{name}.{first}" if first else name, notes)
-    return {**report(plan, load), **noted}
+        history_fields = _save_history(history, f"{name}.{first}" if first else name, records)
+    return {**report(plan, load), **history_fields}
 
 
-def _kept(history: Path | None, name: str, notes: Sequence[Notes]) -> dict[str, int]:
-    """Write the history, where one is wanted; the benchmark is worth something without it."""
-    if history is None or not any(notes):
+def _save_history(history: Path | None, name: str, records: Sequence[Notes]) -> dict[str, int]:
+    """Write the history if one is wanted, and return its fields for the result. A failure does not fail the benchmark."""
+    if history is None or not any(records):
         return {}
     try:
-        bench_history.write(history, name, notes)
+        bench_history.write(history, name, records)
     except OSError:
         return {"noted": 0}
-    return {"noted": sum(map(len, notes))}
+    return {"noted": sum(map(len, records))}
 
 
 def main(argv: Sequence[str]) -> int:
-    """`bench`: one JSON line on stdout; exit code 0 if anything was acknowledged."""
+    """Run `bench`, and print the result as one JSON line. Return 0 if any message was acknowledged."""
     parser = argparse.ArgumentParser(
         prog="bench", description="Generate load on running nodes and print the result as one JSON line."
     )
@@ -169,24 +187,24 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument("--in-flight", type=int, default=1, help="unacknowledged messages per client (default: 1)")
     parser.add_argument("--size", type=int, default=16, help="length of a message in bytes (default: 16)")
     parser.add_argument("--for", type=float, default=10.0, dest="seconds", help="how long to measure, in seconds (default: 10)")
-    parser.add_argument("--warm-up", type=float, default=0.5, help="how long to warm up before, in seconds (default: 0.5)")
+    parser.add_argument("--warm-up", type=float, default=0.5, help="how long to warm up first, in seconds (default: 0.5)")
     parser.add_argument("--name", default=f"bench-{secrets.token_hex(4)}", help="prefix of the session names")
     parser.add_argument("--first", type=int, default=0, help="number of the first client")
-    parser.add_argument("--no-history", action="store_true", help="leave nothing for `verify` in the shared directory")
+    parser.add_argument("--no-history", action="store_true", help="do not write a history for `verify` to the shared directory")
     options = parser.parse_args(argv)
     plan = Plan(options.clients, options.in_flight, options.size, options.seconds, options.warm_up)
     try:
-        named = (text if "=" in text else f"{place}={text}" for place, text in enumerate(options.node))
+        named = (text if "=" in text else f"{index}={text}" for index, text in enumerate(options.node))
         nodes = parse_peers("--node", ",".join(named))
         shared = None if options.no_history else shared_dir(os.environ)
         history = None if shared is None else Path(shared) / HISTORY_DIR
-        access = Credentials.from_env(os.environ)
-        done = run(plan, [*nodes.values()], options.name, options.first, access, [*nodes], history)
+        credentials = Credentials.from_env(os.environ)
+        result = run(plan, [*nodes.values()], options.name, options.first, credentials, [*nodes], history)
     except ConfigError as error:
         sys.stderr.write(f"bench: {error}\n")
         return error.exit_code
     except (NodeError, OSError) as error:
         sys.stderr.write(f"bench: cannot connect to a node: {error}. Is the cluster running?\n")
         return 1
-    sys.stdout.write(json.dumps({"name": options.name, **done}) + "\n")
-    return 0 if done["messages"] else 1
+    sys.stdout.write(json.dumps({"name": options.name, **result}) + "\n")
+    return 0 if result["messages"] else 1

@@ -1,7 +1,7 @@
-"""The evidence of a benchmark for `verify`: short notes while it runs, of which a history is made when it is over.
+"""The history of a benchmark, for `verify`. It is recorded compactly in memory, and written when the benchmark is over.
 
-Writing the history at once, as other clients do, would take a tenth of the rate that is to be measured. It is bounded: what
-does not fit is left out at its end, and such a session stays open, so that `verify` knows that there may be more.
+Writing it during the run, as other clients do, would cost a tenth of the rate being measured. Its size is limited: messages
+that do not fit are left out at the end. Such a session gets no `done` event, so `verify` knows that there may be more.
 """
 
 from __future__ import annotations
@@ -18,82 +18,93 @@ from node_runtime.client.history import boot_id, now_mono
 from node_runtime.client.writer import MOST_BYTES, make_room
 from node_runtime.protocol.messages import NodeId
 
-_LINES = 240  # bytes without the text that tell that a message was sent and acknowledged
+_BYTES_PER_MESSAGE = 240  # bytes of the `invoke` and `ok` lines of one message, without its text
 
 
 def room_for(clients: int, size: int) -> int:
-    """How many messages of each client fit into the history."""
-    return MOST_BYTES // (clients * (_LINES + size))
+    """Return how many messages of each client fit into the history."""
+    return MOST_BYTES // (clients * (_BYTES_PER_MESSAGE + size))
 
 
 class Notes:
-    """What one session sent, request by request, and up to which message it was acknowledged. Texts are numbers."""
+    """Records the requests and acks of one session, up to `capacity` messages. A message's text is its number."""
 
-    def __init__(self, session: str, size: int, room: int) -> None:
-        self._session, self._size, self._room = session, size, room
-        self._begun = now_mono(), time.time()
-        self._firsts, self._stamps, self._monos, self._nodes = array("q"), array("q"), array("q"), array("B")
-        self._acked, self._heard = array("q", [0]), array("q", [0])
-        self._resent: list[tuple[int, int, NodeId, int]] = []
+    def __init__(self, session: str, size: int, capacity: int) -> None:
+        self._session = session
+        self._size = size
+        self._capacity = capacity
+        self._begin_mono = now_mono()
+        self._begin_ts = time.time()
+        # Parallel arrays, to save time and memory during the run. These have one item per request:
+        self._first_seqs = array("q")
+        self._stamps = array("q")
+        self._sent_monos = array("q")
+        self._nodes = array("B")
+        # These have one item per ack, after an initial 0:
+        self._acked = array("q", [0])
+        self._acked_monos = array("q", [0])
+        self._resent: list[tuple[int, int, NodeId, int]] = []  # (first seq, last seq, node, monotonic time)
         self.last = 0  # the highest number that was sent
 
     def sent(self, first: int, count: int, stamp: int, node: NodeId) -> None:
-        """New messages are about to be sent in one request."""
+        """Record a request with new messages, just before it is sent."""
         self.last = first + count - 1
-        if first <= self._room:
-            self._firsts.append(first)
+        if first <= self._capacity:
+            self._first_seqs.append(first)
             self._stamps.append(stamp)
-            self._monos.append(now_mono())
+            self._sent_monos.append(now_mono())
             self._nodes.append(node)
 
     def sent_again(self, first: int, last: int, node: NodeId) -> list[int]:
-        """Messages are about to be sent once more; returns the times that they had."""
+        """Record that messages are about to be resent. Return their original times."""
         self._resent.append((first, last, node, now_mono()))
-        return [self._stamps[bisect_right(self._firsts, seq) - 1] for seq in range(first, last + 1)]
+        return [self._stamps[bisect_right(self._first_seqs, seq) - 1] for seq in range(first, last + 1)]
 
     def acked(self, last: int) -> None:
-        """Everything up to this message is in the file."""
-        if self._acked[-1] < self._room:
+        """Record that all messages up to `last` are acknowledged."""
+        if self._acked[-1] < self._capacity:
             self._acked.append(last)
-            self._heard.append(now_mono())
+            self._acked_monos.append(now_mono())
 
     def lines(self) -> Iterator[str]:
-        """The history."""
-        name, (mono, ts), end = self._session, self._begun, len(self)
-        yield _line("begin", name, **{"from": 1}, to=None, boot=boot_id(), mono=mono, ts=ts)
-        for place, first in enumerate(self._firsts):
-            after = self._firsts[place + 1] if place + 1 < len(self._firsts) else end + 1
-            head, stamp = f'{{"event":"invoke","session":"{name}","seq":', self._stamps[place]
-            tail = f'"node":{self._nodes[place]},"mono":{self._monos[place]}}}\n'
-            for seq in range(first, after):
+        """Yield the lines of the session's history."""
+        name = self._session
+        end = len(self)
+        yield _format_event("begin", name, **{"from": 1}, to=None, boot=boot_id(), mono=self._begin_mono, ts=self._begin_ts)
+        boundaries = [*self._first_seqs, end + 1]  # each request ends where the next one starts
+        for index, (first, next_first) in enumerate(pairwise(boundaries)):
+            stamp = self._stamps[index]
+            head = f'{{"event":"invoke","session":"{name}","seq":'
+            tail = f'"node":{self._nodes[index]},"mono":{self._sent_monos[index]}}}\n'
+            for seq in range(first, next_first):
                 yield f'{head}{seq},"time":{stamp},"text":"{seq:0>{self._size}}",{tail}'
         for first, last, node, mono in self._resent:
             if first <= end:
-                yield _line("resend", name, **{"from": first}, to=min(last, end), node=node, mono=mono)
-        for (before, last), mono in zip(pairwise(self._acked), self._heard[1:], strict=True):
-            for seq in range(before + 1, min(last, end) + 1):
+                yield _format_event("resend", name, **{"from": first}, to=min(last, end), node=node, mono=mono)
+        for (previous, last), mono in zip(pairwise(self._acked), self._acked_monos[1:], strict=True):
+            for seq in range(previous + 1, min(last, end) + 1):
                 yield f'{{"event":"ok","session":"{name}","seq":{seq},"round":null,"offset":null,"mono":{mono}}}\n'
-        if self.last <= self._room:
+        if self.last <= self._capacity:
             acked = self._acked[-1]
             counts = {"acked": acked, "unknown": self.last - acked, "failed": 0, "complete": acked == self.last}
-            yield _line("done", name, **counts, mono=now_mono(), ts=time.time())
+            yield _format_event("done", name, **counts, mono=now_mono(), ts=time.time())
 
     def __len__(self) -> int:
-        """How many messages the history has."""
-        return min(self.last, self._room)
+        """Return the number of messages in the history."""
+        return min(self.last, self._capacity)
 
 
-def write(directory: Path, name: str, notes: Sequence[Notes]) -> None:
-    """Write the history of all sessions of a benchmark, and remove those of the oldest ones.
+def write(directory: Path, name: str, records: Sequence[Notes]) -> None:
+    """Write the history of all sessions of a benchmark, and remove the oldest benchmark histories to make room.
 
     Raises: OSError.
     """
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / f"{name}.bench.jsonl").open("w", encoding="ascii", newline="\n") as stream:
-        for session in notes:
-            stream.writelines(session.lines())
+        for record in records:
+            stream.writelines(record.lines())
     make_room(directory, "*.bench.jsonl", spared=0.0)
 
 
-def _line(event: str, session: str, **fields: object) -> str:
+def _format_event(event: str, session: str, **fields: object) -> str:
     return json.dumps({"event": event, "session": session, **fields}, separators=(",", ":")) + "\n"

@@ -1,6 +1,7 @@
-"""A load generator on sockets: each client keeps a number of messages unacknowledged.
+"""The clients of a benchmark, each of which keeps a fixed number of messages unacknowledged.
 
-One thread, plain sockets. The protocol is a `Wire`, so that the same load can be put on other systems too.
+They run in one thread on plain sockets. The protocol is a `BenchProtocol`, so that other systems can be put under the same
+load.
 """
 
 from __future__ import annotations
@@ -17,10 +18,11 @@ from typing import Any, NamedTuple, Protocol
 from node_runtime.client.histogram import Histogram
 from node_runtime.protocol.config import Address
 
-_RECEIVE = 64 * 1024  # bytes; greater buffers are slower
+_RECEIVE_SIZE = 64 * 1024  # bytes; larger buffers are slower
 _DRAIN_S = 3.0  # seconds that the last acks may take
 _RETRY_S = 0.05
-_SILENCE_S = 5.0
+_SILENCE_S = 5.0  # a client leaves a node that has not answered for this long
+_CHECK_NS = 50_000_000  # between checks for lost and silent nodes
 
 
 class Plan(NamedTuple):
@@ -34,31 +36,31 @@ class Plan(NamedTuple):
 
 
 class WireError(Exception):
-    """The other side returned an error or garbage; the text is a short code."""
+    """The server returned an error or an invalid reply. The message is a short code."""
 
 
 class Wire(Protocol):
     """The protocol of one client, without its socket."""
 
     def greet(self) -> bytes:
-        """What to send first on a fresh connection."""
+        """Return the bytes to send first on the first connection."""
 
     def requests(self, count: int) -> bytes:
-        """The next `count` messages."""
+        """Return the next `count` messages."""
 
     def feed(self, data: bytes) -> tuple[int, bytes]:
-        """How many more messages are acknowledged, oldest first, and what is to be sent back for it.
+        """Parse replies. Return how many more messages are acknowledged (oldest first), and any bytes to send in response.
 
         Raises: WireError.
         """
 
     def again(self) -> bytes:
-        """What to send first to another node after this one was lost; its answer is awaited before anything else."""
+        """Return the bytes to send first after failing over. Nothing else is sent until they are answered."""
 
 
 @dataclass(slots=True)
 class Tally:
-    """What was acknowledged between `begin` and `end` (monotonic nanoseconds), and what went wrong at any time."""
+    """The acks between `begin` and `end` (monotonic nanoseconds), and the errors of the whole run."""
 
     begin: int
     end: int
@@ -68,7 +70,7 @@ class Tally:
     acked: int = 0
 
     def count(self, now: int, sent: int, messages: int) -> None:
-        """So many messages, sent at `sent`, are acknowledged now."""
+        """Count messages that were sent at `sent` and acknowledged at `now`."""
         self.acked += messages
         if self.begin <= now < self.end:
             self.latencies.add((now - sent) // 1000, messages)
@@ -76,9 +78,9 @@ class Tally:
 
 
 class _TlsSocket(ssl.SSLSocket):
-    """Behaves as a socket without TLS: gives all that has arrived, and raises BlockingIOError if it has to wait."""
+    """Behaves like a plain socket: `recv` returns all that has arrived, and waiting raises BlockingIOError."""
 
-    def recv(self, buflen: int = _RECEIVE, flags: int = 0) -> bytes:
+    def recv(self, buflen: int = _RECEIVE_SIZE, flags: int = 0) -> bytes:
         """See `socket`."""
         try:
             data = super().recv(buflen, flags)
@@ -97,77 +99,78 @@ class _TlsSocket(ssl.SSLSocket):
 
 
 class Lane:
-    """One client: a connection, what it sent and what it waits for. `addresses` are tried in turn."""
+    """One client, with its connection and its unacknowledged messages. It tries `addresses` in order."""
 
     def __init__(
-        self, wire: Wire, addresses: Sequence[Address], in_flight: int, tally: Tally, tls: ssl.SSLContext | None = None
+        self, protocol: Wire, addresses: Sequence[Address], in_flight: int, stats: Tally, tls: ssl.SSLContext | None = None
     ) -> None:
         self._tls = tls
         if tls is not None:
             tls.sslsocket_class = _TlsSocket
-        self._wire = wire
+        self._protocol = protocol
         self._addresses = addresses
-        self._turn = 0
+        self._reconnects = 0
         self._in_flight = in_flight
-        self._tally = tally
-        self._frames: deque[tuple[int, int]] = deque()  # the messages up to this number left at this time
+        self._stats = stats
+        self._requests: deque[tuple[int, int]] = deque()  # for each request: (its last message number, when it was sent)
         self._sent = 0
         self._acked = 0
-        self.unsent = b""  # waits for the socket to take it
-        self._is_ready = True
-        self._since: int | None = None  # when the oldest message left that has to be sent again
-        self.heard = 0
+        self.unsent = b""  # bytes that the socket has not accepted yet
+        self._is_ready = True  # false from a reconnect until the first reply
+        self._resend_since: int | None = None  # when the oldest message that has to be resent was first sent
+        self.heard = 0  # when the last reply arrived
         self.socket: socket.socket | None = None
         self.retry_at = 0
 
     @property
     def pending(self) -> int:
-        """Messages without an answer."""
+        """The number of unacknowledged messages."""
         return self._sent - self._acked
 
     def connect(self, greeting: bytes) -> None:
-        """Connect to the address whose turn it is.
+        """Connect to the current address, and send the greeting.
 
         Raises: OSError.
         """
-        address = self._addresses[self._turn % len(self._addresses)]
-        link = socket.create_connection((address.host, address.port), timeout=1.0)
-        link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        address = self._addresses[self._reconnects % len(self._addresses)]
+        sock = socket.create_connection((address.host, address.port), timeout=1.0)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self._tls is not None:
-            link = self._tls.wrap_socket(link)
-        link.setblocking(False)
-        self.socket, self.heard = link, time.monotonic_ns()
+            sock = self._tls.wrap_socket(sock)
+        sock.setblocking(False)
+        self.socket = sock
+        self.heard = time.monotonic_ns()
         self.unsent = greeting
         self.flush()
 
     def start(self) -> None:
-        """Connect for the first time and send as much as may be in flight.
+        """Connect for the first time, and send the first messages.
 
         Raises: OSError.
         """
-        self.connect(self._wire.greet())
+        self.connect(self._protocol.greet())
         self.fill()
 
     def resume(self) -> bool:
-        """Connect again after a loss; False where it did not work, True where it did and the answer is awaited."""
+        """Reconnect after losing a node. Return whether that worked; new messages then wait for the first reply."""
         try:
-            self.connect(self._wire.again())
+            self.connect(self._protocol.again())
         except OSError as error:
-            self._lost(type(error).__name__)
+            self._reset_after_error(type(error).__name__)
             return False
         self._is_ready = False
         return True
 
     def fill(self) -> None:
-        """Send new messages until as many as wanted are in flight."""
-        room = self._in_flight - self._sent + self._acked
+        """Send new messages until the target number is in flight."""
+        room = self._in_flight - (self._sent - self._acked)
         if room <= 0 or not self._is_ready or self.unsent:
             return
         now = time.monotonic_ns()
-        self.unsent = self._wire.requests(room)
+        self.unsent = self._protocol.requests(room)
         self._sent += room
-        self._frames.append((self._sent, self._since or now))
-        self._since = None
+        self._requests.append((self._sent, self._resend_since or now))
+        self._resend_since = None
         self.flush()
 
     def flush(self) -> None:
@@ -179,154 +182,162 @@ class Lane:
             except BlockingIOError:
                 return
 
-    def readable(self, go_on: bool) -> None:
-        """Take what has arrived, and send what may be sent for it unless it is over.
+    def readable(self, keep_sending: bool) -> None:
+        """Process the replies that have arrived. With `keep_sending`, send new messages in their place.
 
         Raises: OSError, WireError.
         """
         assert self.socket is not None
         try:
-            data = self.socket.recv(_RECEIVE)
+            data = self.socket.recv(_RECEIVE_SIZE)
         except BlockingIOError:
-            return  # half a record of TLS
+            return  # an incomplete TLS record
         if not data:
             raise WireError("closed")
-        news, back = self._wire.feed(data)
+        newly_acked, response = self._protocol.feed(data)
         self.heard = time.monotonic_ns()
-        if news:
-            self._count(news, self.heard)
+        if newly_acked:
+            self._count_acks(newly_acked, self.heard)
         self._is_ready = True
-        if back:
-            self.unsent += back
+        if response:
+            self.unsent += response
             self.flush()
-        if go_on:
+        if keep_sending:
             self.fill()
 
-    def _count(self, news: int, now: int) -> None:
-        counted, frames = self._acked, self._frames
-        acked = self._acked = counted + news
-        while frames and frames[0][0] <= acked:
-            end, sent = frames.popleft()
-            self._tally.count(now, sent, end - counted)
+    def _count_acks(self, newly_acked: int, now: int) -> None:
+        """Count newly acknowledged messages, each with the latency of the request that contained it."""
+        requests = self._requests
+        counted = self._acked
+        acked = counted + newly_acked
+        self._acked = acked
+        while requests and requests[0][0] <= acked:
+            end, sent = requests.popleft()
+            self._stats.count(now, sent, end - counted)
             counted = end
-        if counted < acked:  # a part of a frame; or a node said at the reconnect that they had been decided
+        if counted < acked:  # part of a request, or messages that a node reported as decided after a reconnect
             self._sent = max(self._sent, acked)
-            since = frames[0][1] if frames else self._since
+            since = requests[0][1] if requests else self._resend_since
             if since is not None:
-                self._tally.count(now, since, acked - counted)
+                self._stats.count(now, since, acked - counted)
 
     def drop(self, code: str) -> None:
-        """Give up the connection."""
+        """Close the connection, and count the error `code`."""
         if self.socket is not None:
             self.socket.close()
-        self._lost(code)
+        self._reset_after_error(code)
 
-    def _lost(self, code: str) -> None:
-        self._tally.errors[code] += 1
+    def _reset_after_error(self, code: str) -> None:
+        self._stats.errors[code] += 1
         self.socket = None
-        self._turn += 1
+        self._reconnects += 1
         self.retry_at = time.monotonic_ns() + int(_RETRY_S * 1e9)
-        if self._frames:
-            self._since = self._since or self._frames[0][1]
-        self._frames.clear()
-        self._sent, self.unsent = self._acked, b""
+        if self._requests:
+            self._resend_since = self._resend_since or self._requests[0][1]
+        self._requests.clear()
+        self._sent = self._acked
+        self.unsent = b""
 
 
 class Load:
-    """Keeps the lanes busy for the time of the plan, then waits for the last acknowledgements."""
+    """Runs the clients for the planned time, then waits for the last acks."""
 
-    def __init__(self, plan: Plan, lanes: Sequence[Callable[[Tally], Lane]], *, endure: bool) -> None:
+    def __init__(self, plan: Plan, client_factories: Sequence[Callable[[Tally], Lane]], *, endure: bool) -> None:
         begin = time.monotonic_ns() + int(plan.warm_up * 1e9)
         self.tally = Tally(begin, begin + int(plan.seconds * 1e9))
-        self._lanes = [make(self.tally) for make in lanes]
-        self._endure = endure
+        self._clients = [factory(self.tally) for factory in client_factories]
+        self._failover = endure
         self.cpu = time.process_time()
         self._selector = selectors.DefaultSelector()
 
     def run(self) -> None:
-        """All of it.
+        """Run the benchmark.
 
-        Raises: OSError where a lane cannot connect at first; WireError for any loss unless the load is to endure it.
+        Raises: OSError if a client cannot connect at the start; WireError if one loses its node and `failover` is off.
         """
         try:
-            for lane in self._lanes:
-                lane.start()
-                self._watch(lane)
-            self._turns(self.tally.end, go_on=True)
-            self._turns(time.monotonic_ns() + int(_DRAIN_S * 1e9), go_on=False)
+            for client in self._clients:
+                client.start()
+                self._register(client)
+            self._poll_until(self.tally.end, keep_sending=True)
+            self._poll_until(time.monotonic_ns() + int(_DRAIN_S * 1e9), keep_sending=False)
         finally:
-            for lane in self._lanes:
-                if lane.socket is not None:
-                    lane.socket.close()
+            for client in self._clients:
+                if client.socket is not None:
+                    client.socket.close()
             self._selector.close()
 
     @property
     def pending(self) -> int:
-        """Messages whose fate is unknown."""
-        return sum(lane.pending for lane in self._lanes)
+        """The number of messages whose outcome is unknown."""
+        return sum(client.pending for client in self._clients)
 
-    def _turns(self, until: int, *, go_on: bool) -> None:
-        looked = 0
-        while (now := time.monotonic_ns()) < until and (go_on or self.pending):
+    def _poll_until(self, until: int, *, keep_sending: bool) -> None:
+        last_check = 0
+        while (now := time.monotonic_ns()) < until and (keep_sending or self.pending):
             for key, events in self._selector.select(min(0.1, (until - now) / 1e9)):
-                self._attend(key.data, events, go_on)
-            if now - looked > 50_000_000:
-                looked = now
-                self._look_after(now)
+                self._handle_events(key.data, events, keep_sending)
+            if now - last_check > _CHECK_NS:
+                last_check = now
+                self._check_connections(now)
 
-    def _attend(self, lane: Lane, events: int, go_on: bool) -> None:
-        was_choked = bool(lane.unsent)
+    def _handle_events(self, client: Lane, events: int, keep_sending: bool) -> None:
+        had_unsent = bool(client.unsent)
         try:
             if events & selectors.EVENT_WRITE:
-                lane.flush()
+                client.flush()
             if events & selectors.EVENT_READ:
-                lane.readable(go_on)
+                client.readable(keep_sending)
         except (OSError, WireError, ValueError, KeyError) as error:
-            self._drop(lane, str(error) if isinstance(error, WireError) else type(error).__name__)
+            code = str(error) if isinstance(error, WireError) else type(error).__name__
+            self._drop(client, code)
             return
-        if bool(lane.unsent) != was_choked and lane.socket is not None:
-            self._selector.modify(lane.socket, _events_of(lane), lane)
+        if bool(client.unsent) != had_unsent and client.socket is not None:
+            self._selector.modify(client.socket, _wanted_events(client), client)
 
-    def _look_after(self, now: int) -> None:
-        """Reconnect lanes that lost their node, and leave silent nodes."""
+    def _check_connections(self, now: int) -> None:
+        """Reconnect the clients that have lost their node, and disconnect from nodes that do not answer."""
         silent_since = now - int(_SILENCE_S * 1e9)
-        for lane in self._lanes:
-            if lane.socket is None:
-                if now >= lane.retry_at and lane.resume():
-                    self._watch(lane)
-            elif lane.heard < silent_since and lane.pending:
-                self._drop(lane, "silent")
+        for client in self._clients:
+            if client.socket is None:
+                if now >= client.retry_at and client.resume():
+                    self._register(client)
+            elif client.heard < silent_since and client.pending:
+                self._drop(client, "silent")
 
-    def _watch(self, lane: Lane) -> None:
-        assert lane.socket is not None
-        self._selector.register(lane.socket, _events_of(lane), lane)
+    def _register(self, client: Lane) -> None:
+        assert client.socket is not None
+        self._selector.register(client.socket, _wanted_events(client), client)
 
-    def _drop(self, lane: Lane, code: str) -> None:
-        assert lane.socket is not None
-        self._selector.unregister(lane.socket)
-        lane.drop(code)
-        if not self._endure:
+    def _drop(self, client: Lane, code: str) -> None:
+        assert client.socket is not None
+        self._selector.unregister(client.socket)
+        client.drop(code)
+        if not self._failover:
             raise WireError(code)
 
 
-def _events_of(lane: Lane) -> int:
-    return selectors.EVENT_READ | (selectors.EVENT_WRITE if lane.unsent else 0)
+def _wanted_events(client: Lane) -> int:
+    if client.unsent:
+        return selectors.EVENT_READ | selectors.EVENT_WRITE
+    return selectors.EVENT_READ
 
 
 def report(plan: Plan, load: Load) -> dict[str, Any]:
-    """The result as one JSON object."""
-    tally, latencies = load.tally, load.tally.latencies
-    shares = {"p50_us": 0.5, "p90_us": 0.9, "p99_us": 0.99, "p999_us": 0.999, "max_us": 1.0}
+    """Return the result of a benchmark as one JSON object."""
+    stats = load.tally
+    latencies = stats.latencies
+    quantiles = {"p50_us": 0.5, "p90_us": 0.9, "p99_us": 0.99, "p999_us": 0.999, "max_us": 1.0}
     return {
         **plan._asdict(),
         "messages": latencies.total,
         "rate": round(latencies.total / plan.seconds, 1),
-        "acked": tally.acked,
+        "acked": stats.acked,
         "unknown": load.pending,
-        "errors": dict(tally.errors),
+        "errors": dict(stats.errors),
         "mean_us": round(latencies.sum_us / latencies.total) if latencies.total else None,
-        **{name: latencies.quantile(share) for name, share in shares.items()},
-        "by_second": [tally.seconds.get(second, 0) for second in range(int(plan.seconds))],
+        **{name: latencies.quantile(fraction) for name, fraction in quantiles.items()},
+        "by_second": [stats.seconds.get(second, 0) for second in range(int(plan.seconds))],
         "cpu_s": round(time.process_time() - load.cpu, 3),
         "histogram": latencies.rows(),
     }

@@ -1,8 +1,8 @@
-"""The client container: `python -m node_runtime client` sends a batch of messages.
+"""`python -m node_runtime client`: the program of a client container, which sends a batch of messages.
 
-A batch that was broken off (the process was killed, the time was over) goes on where it stopped when the client is
-started again, by its own history; after one that is complete comes a new one. A client that is started with another number of
-messages sends a new batch of that size, after those of the old one that were under way.
+If a batch was interrupted, by a kill or a timeout, the restarted client reads its own history and continues that batch. If the
+batch was complete, it starts a new one. If it is restarted with a different number of messages, it finishes the messages that
+were in flight and then sends a new batch of that size.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from node_runtime.protocol.messages import MAX_SEQ
 
 T = TypeVar("T")
 
-CATCH_UP = 1.0
+CATCH_UP = 1.0  # seconds; see `Pace`
 FULL_SPEED = "full-speed"  # the argument with which `votesync wait` ends the default rate of a running client
-_SIGNALS = {signal.SIGTERM: 143, signal.SIGINT: 130}
+_SIGNAL_EXIT_CODES = {signal.SIGTERM: 143, signal.SIGINT: 130}
 
 
 @dataclass(slots=True)
@@ -41,26 +41,26 @@ class Latencies:
     started: dict[int, int] = field(default_factory=dict)
 
     def start(self, seq: int) -> None:
-        """Message `seq` was posted."""
+        """Record that message `seq` was posted."""
         self.started[seq] = now_mono()
 
     def stop(self, ack: Ack) -> None:
-        """It was acknowledged."""
+        """Record that a message was acknowledged."""
         begun = self.started.pop(ack.seq, None)
         if begun is not None:
             self.times.add(max(0, now_mono() - begun))
 
     def quantile_ms(self, share: float) -> float | None:
-        """The time within which this share of all messages was acknowledged, in milliseconds."""
+        """Return the time within which this share of all messages was acknowledged, in milliseconds."""
         us = self.times.quantile(share)
         return None if us is None else round(us / 1000, 2)
 
 
 @dataclass(slots=True)
 class Pace:
-    """When to send, at `rate` messages a second (0: at once); `due` is when the next one is due, in seconds.
+    """Schedules messages at `rate` per second (0: no limit). `due` is the time of the next one, in seconds.
 
-    After an outage, the rate is kept: only what was missed in the last `CATCH_UP` seconds is sent in addition.
+    After an outage there is no long burst: only the messages missed in the last `CATCH_UP` seconds are made up for.
     """
 
     rate: float
@@ -68,20 +68,27 @@ class Pace:
 
     @classmethod
     def in_step(cls, rate: float, now: float) -> Pace:
-        """Begin at once, then send together with all clients of this machine that have the same rate: they share its clock.
+        """Return a schedule that starts immediately and is aligned to the clock.
 
-        So a round has messages of several clients, even if they send only one a second.
+        Clients on one machine with the same rate then send at the same moments. So a round has messages of several clients,
+        even if each sends only one per second.
         """
-        return cls(rate, now - now % (1 / rate) if rate else now)
+        if not rate:
+            return cls(rate, now)
+        interval = 1 / rate
+        return cls(rate, now - now % interval)
 
     def wait(self, now: float) -> float:
-        """How long to wait before sending the next message; not positive if it is due."""
+        """Advance the schedule, and return the seconds until the next message is due; not positive if it is due already."""
         if not self.rate:
             return 0.0
-        if (missed := now - CATCH_UP - self.due) > 0:
-            self.due += missed // (1 / self.rate) / self.rate
+        interval = 1 / self.rate
+        missed_seconds = now - CATCH_UP - self.due
+        if missed_seconds > 0:
+            skipped_messages = missed_seconds // interval
+            self.due += skipped_messages / self.rate
         due = self.due
-        self.due += 1 / self.rate
+        self.due += interval
         return due - now
 
 
@@ -94,60 +101,71 @@ async def run_batch(
     latencies: Latencies | None = None,
     credentials: Credentials = PLAIN,
 ) -> bool:
-    """Send the rest of the batch, or a new one; True once all of it is acknowledged.
+    """Send the rest of the current batch, or a new one. Return True if all of it was acknowledged.
 
-    `stop` gives up what is under way. `enough` ends the batch with the last message that was sent. `latencies` grow meanwhile.
+    Setting `stop` abandons the messages in flight. Setting `end_early` ends the batch after the last message that was sent.
+    Latencies are added to `latencies` as acks arrive.
 
-    Raises: OSError if the history cannot be written, NodeError if it is not of this cluster or a node refuses.
+    Raises: OSError if the history cannot be written, NodeError if it is from another cluster or a node refuses.
     """
     history = History(config.history, config.session)
     try:
         with config.history.open("rb") as lines:
             progress = read_progress(lines, config.session)
-        decided = await until(stop, _last_seq(config, progress.acked, credentials))
+        decided = await until(stop, _fetch_last_seq(config, progress.acked, credentials))
         if decided is None:
             return False
-        progress = _plan(progress, decided, config)
+        progress = _plan_batch(progress, decided, config)
         history.begin(progress.first, None if config.messages is None else progress.last)
-        return await _send(
+        return await _send_batch(
             config, history, progress, latencies or Latencies(), enough or asyncio.Event(), stop, report, credentials
         )
     finally:
         history.close()
 
 
-def _plan(progress: Progress, decided: int, config: LoadConfig) -> Progress:
-    """The batch to send, given the history and the nodes' last number.
+def _plan_batch(progress: Progress, decided: int, config: LoadConfig) -> Progress:
+    """Return the batch to send, given the history's `progress` and the last number that the nodes have `decided`.
 
-    If they know messages that the history does not, it is an older copy (a backup, `git stash pop`): go on behind them.
+    If the nodes know messages that the history does not, the history is an older copy (a backup, `git stash pop`). The batch
+    then starts after those messages.
     """
-    goes_on = not progress.complete and _is_asked_for(config, progress.last)
+    is_resumed = not progress.complete and _is_asked_for(config, progress.last)
     start = max(decided, progress.invoked)
     last = MAX_SEQ if config.messages is None else start + config.messages
     if not progress.complete and decided <= progress.invoked:
-        return progress if goes_on else replace(progress, first=start + 1, last=last)
-    if goes_on and start < progress.last:
+        if is_resumed:
+            return progress
+        return replace(progress, first=start + 1, last=last)
+    if is_resumed and start < progress.last:
         last = progress.last
     return Progress(first=start + 1, last=last, acked=start, invoked=start, complete=False)
 
 
 def _is_asked_for(config: LoadConfig, last: int) -> bool:
-    """Whether the batch that ends at `last` began with as many messages as now. It may have gone on from a later number."""
+    """Return whether the batch that ends at `last` was started with the number of messages that is configured now.
+
+    The batch may have been resumed from a later number since.
+    """
     if config.messages is None:
         return False
-    asked = {"event": "begin", "session": config.session, "from": last - config.messages + 1, "to": last}
+    expected = {"event": "begin", "session": config.session, "from": last - config.messages + 1, "to": last}
     with config.history.open("rb") as lines:
         begins = list(read_events(line for line in lines if b'"begin"' in line))
-    untrimmed = [event | {"from": event.get("batch_from", event.get("from"))} for event in begins]
-    return any(asked.items() <= event.items() for event in untrimmed)
+    for event in begins:
+        first = event.get("batch_from", event.get("from"))  # a trimmed history has the original number in `batch_from`
+        untrimmed = event | {"from": first}
+        if expected.items() <= untrimmed.items():
+            return True
+    return False
 
 
-async def _send(
+async def _send_batch(
     config: LoadConfig,
     history: History,
     progress: Progress,
     latencies: Latencies,
-    enough: asyncio.Event,
+    end_early: asyncio.Event,
     stop: asyncio.Event,
     report: Callable[[dict[str, object]], None],
     credentials: Credentials,
@@ -168,7 +186,7 @@ async def _send(
     failed = 0
     await client.start()
     try:
-        await until(stop, _produce(client, config, progress, latencies, enough))
+        await until(stop, _post_messages(client, config, progress, latencies, end_early))
     except ClientProtocolError:
         failed = 1
         raise
@@ -177,11 +195,11 @@ async def _send(
         complete = progress.acked + client.acked >= progress.last
         history.done(client.acked, unknown, failed, complete=complete)
         outcome = {"acked": client.acked, "unknown": unknown, "of": progress.last - progress.acked, "complete": complete}
-        report({"event": "done", "session": config.session, **outcome, **_speed(client.acked, started, latencies)})
+        report({"event": "done", "session": config.session, **outcome, **_speed_fields(client.acked, started, latencies)})
     return complete
 
 
-def _speed(acked: int, started: int, latencies: Latencies) -> dict[str, object]:
+def _speed_fields(acked: int, started: int, latencies: Latencies) -> dict[str, object]:
     seconds = max(1, now_mono() - started) / 1e6
     return {
         "seconds": round(seconds, 3),
@@ -191,21 +209,24 @@ def _speed(acked: int, started: int, latencies: Latencies) -> dict[str, object]:
     }
 
 
-async def _produce(client: Client, config: LoadConfig, progress: Progress, latencies: Latencies, enough: asyncio.Event) -> None:
-    """Post every message of the batch that is not acknowledged, at the wanted rate, and wait for the acks."""
+async def _post_messages(
+    client: Client, config: LoadConfig, progress: Progress, latencies: Latencies, end_early: asyncio.Event
+) -> None:
+    """Post every unacknowledged message of the batch at the configured rate, and wait for the acks."""
     loop = asyncio.get_running_loop()
     pace = Pace.in_step(config.rate, loop.time())
     for seq in range(progress.acked + 1, progress.last + 1):
         if pace.rate and config.is_rate_default and _take_full_speed_request(config):
             pace.rate = 0.0
         if (wait := pace.wait(loop.time())) > 0:
-            await until(enough, asyncio.sleep(wait))
-        if enough.is_set():
+            await until(end_early, asyncio.sleep(wait))
+        if end_early.is_set():
             progress.last = seq - 1
             break
-        stamp, text = progress.pending.get(seq, (None, config.text.replace("{seq}", str(seq))))
-        given = await client.post(text, stamp)
-        assert given == seq, (given, seq)
+        new_text = config.text.replace("{seq}", str(seq))
+        stamp, text = progress.pending.get(seq, (None, new_text))  # a resent message keeps its time and text
+        assigned_seq = await client.post(text, stamp)
+        assert assigned_seq == seq, (assigned_seq, seq)
         latencies.start(seq)
     await client.drain()
 
@@ -226,22 +247,22 @@ def request_full_speed(config: LoadConfig) -> None:
 
 
 async def until(stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
-    """The result of `work`, or None if `stop` comes first."""
+    """Return the result of `work`, or cancel it and return None if `stop` is set first."""
     task = asyncio.ensure_future(work)
     stopping = asyncio.ensure_future(stop.wait())
     try:
         await asyncio.wait([task, stopping], return_when=asyncio.FIRST_COMPLETED)
         return task.result() if task.done() else None
     finally:
-        for one in (task, stopping):
-            one.cancel()
+        task.cancel()
+        stopping.cancel()
         await asyncio.gather(task, stopping, return_exceptions=True)
 
 
-async def _last_seq(config: LoadConfig, acked: int, credentials: Credentials) -> int:
-    """What the nodes say; it covers all that was ever acknowledged.
+async def _fetch_last_seq(config: LoadConfig, acked: int, credentials: Credentials) -> int:
+    """Ask the nodes for the session's last number, which covers everything that was ever acknowledged.
 
-    Raises: OutcomeUnknownError where the history has more.
+    Raises: OutcomeUnknownError if the history has acks beyond it.
     """
     decided = await ask_last_seq([address for _, address in config.nodes], config.session, config.cluster, credentials)
     if decided < acked:
@@ -256,7 +277,7 @@ async def _last_seq(config: LoadConfig, acked: int, credentials: Credentials) ->
 
 
 def main(argv: Sequence[str]) -> int:
-    """`client`: returns the exit code."""
+    """Run `client`, and return the exit code."""
     try:
         if list(argv) == [FULL_SPEED]:
             request_full_speed(LoadConfig.from_env(os.environ))
@@ -274,30 +295,34 @@ def main(argv: Sequence[str]) -> int:
 def _batch_main(config: LoadConfig, credentials: Credentials) -> int:
     async def run() -> int:
         stop = asyncio.Event()
-        code = stop_on_signals(stop)
+        signal_exit_codes = stop_on_signals(stop)
         if config.timeout is not None:
             asyncio.get_running_loop().call_later(config.timeout, stop.set)
-        is_text = os.environ.get("NODE_PROTOCOL") == "text"
-        batch = run_text_batch(config, stop, say) if is_text else run_batch(config, stop, say, credentials=credentials)
-        return 0 if await batch else next(iter(code), 1)
+        if os.environ.get("NODE_PROTOCOL") == "text":
+            is_complete = await run_text_batch(config, stop, say)
+        else:
+            is_complete = await run_batch(config, stop, say, credentials=credentials)
+        if is_complete:
+            return 0
+        return signal_exit_codes[0] if signal_exit_codes else 1
 
     return asyncio.run(run())
 
 
 def stop_on_signals(stop: asyncio.Event) -> list[int]:
-    """Set `stop` at SIGTERM or SIGINT; the exit code of the signal that came, once one has."""
-    code: list[int] = []
+    """Set `stop` on SIGTERM or SIGINT. Return a list to which the exit code for each received signal is appended."""
+    exit_codes: list[int] = []
     loop = asyncio.get_running_loop()
 
     def on_signal(number: signal.Signals) -> None:
-        code.append(_SIGNALS[number])
+        exit_codes.append(_SIGNAL_EXIT_CODES[number])
         stop.set()
 
-    for number in _SIGNALS:
+    for number in _SIGNAL_EXIT_CODES:
         loop.add_signal_handler(number, on_signal, number)
-    return code
+    return exit_codes
 
 
 def say(line: dict[str, object]) -> None:
-    """One line of the process's output."""
+    """Print one JSON line to standard output."""
     print(json.dumps(line, ensure_ascii=False), flush=True)  # noqa: T201 - the output of the process

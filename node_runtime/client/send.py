@@ -1,7 +1,7 @@
-"""`python -m node_runtime client send`: appends each line of its input exactly once, and records a history as evidence.
+"""`python -m node_runtime client send`: appends each line of its input exactly once, and records a history for `verify`.
 
-A session of its own has a history in the shared directory from its first message on. One that somebody named may have
-messages from elsewhere, of which nothing is known here: it has none.
+A session that this program created has a history in the shared directory from its first message on. A session named by the user
+gets no history, because it may have messages from elsewhere that are unknown here.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ Report = Callable[[dict[str, object]], None]
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What is to be sent where.
+    """What to send, and to which nodes.
 
-    `first` is the number of the first line, if the caller knows it, and `time` its Unix time in microseconds; each further
-    line has one microsecond more. A second run with the same lines and both of these writes none of them twice. `timeout` is
-    how many seconds the last acks may take after the input's end, `shared_dir` where the history goes.
+    `first` is the number of the first line, if the caller knows it. `time` is its Unix time in microseconds, and each further
+    line is one microsecond later. A second run with the same lines, `first` and `time` writes none of them twice. `timeout` is
+    how many seconds the last acks may take after the end of the input. The history is written to `shared_dir`.
     """
 
     nodes: Sequence[tuple[NodeId, Address]]
@@ -52,24 +52,24 @@ class Order:
     credentials: Credentials = PLAIN
 
 
-async def send_lines(order: Order, lines: AsyncIterator[str], report: Report) -> bool:
-    """Append each line once, as it comes; `report` gets one reply a line, in order. True if all are acknowledged."""
-    history, progress = _open_history(order)
-    client = _client(order, history, progress, report)
+async def send_lines(job: Order, lines: AsyncIterator[str], report: Report) -> bool:
+    """Append each line as it arrives, and `report` one reply per line, in order. Return True if all were acknowledged."""
+    history, progress = _open_history(job)
+    client = _create_client(job, history, progress, report)
     complete = False
     try:
-        async with asyncio.timeout(order.timeout) as limit:
+        async with asyncio.timeout(job.timeout) as timeout:
             await client.start()
             if history is not None:
                 history.begin(client.last_seq + 1, None)
-            complete = await _post_lines(order, client, lines, report, limit)
+            complete = await _post_lines(job, client, lines, report, timeout)
     except (TimeoutError, ClientProtocolError, OutcomeUnknownError) as error:
         question = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
         code = "unknown"
-        why = str(error) or f"no ack in {order.timeout:g} s; {question}"
+        why = str(error) or f"no ack in {job.timeout:g} s; {question}"
         if isinstance(error, TimeoutError) and client.turned_away is not None:
             code, why = client.turned_away
-        reply = {"ok": False, "session": order.session, "code": code, "error": why, "retry": True}
+        reply = {"ok": False, "session": job.session, "code": code, "error": why, "retry": True}
         report({**reply, "pending": client.pending})
     finally:
         unknown = await client.close()
@@ -79,80 +79,86 @@ async def send_lines(order: Order, lines: AsyncIterator[str], report: Report) ->
     return complete
 
 
-def send_now(order: Order, lines: Sequence[str]) -> list[dict[str, Any]]:
+def send_now(job: Order, lines: Sequence[str]) -> list[dict[str, Any]]:
     """Append these lines, and return their replies."""
     replies: list[dict[str, Any]] = []
 
-    async def given() -> AsyncIterator[str]:
+    async def iterate_lines() -> AsyncIterator[str]:
         for line in lines:
             yield line
 
-    asyncio.run(send_lines(order, given(), replies.append))
+    asyncio.run(send_lines(job, iterate_lines(), replies.append))
     return replies
 
 
-def _client(order: Order, history: History | None, progress: Progress, report: Report) -> Client:
+def _create_client(job: Order, history: History | None, progress: Progress, report: Report) -> Client:
     def on_ack(ack: Ack) -> None:
-        where = {"round": ack.round, "offset": ack.offset, "node": ack.node}
-        report({"ok": True, "session": order.session, "seq": ack.seq, **where})
+        position = {"round": ack.round, "offset": ack.offset, "node": ack.node}
+        report({"ok": True, "session": job.session, "seq": ack.seq, **position})
 
     return Client(
-        [address for _, address in order.nodes],
-        order.session,
-        nodes=[node for node, _ in order.nodes],
-        window=order.window,
+        [address for _, address in job.nodes],
+        job.session,
+        nodes=[node for node, _ in job.nodes],
+        window=job.window,
         history=history,
-        last_seq=None if order.first is None else order.first - 1,
+        last_seq=None if job.first is None else job.first - 1,
         invoked=progress.invoked,
         on_ack=on_ack,
-        cluster=order.cluster,
-        credentials=order.credentials,
+        cluster=job.cluster,
+        credentials=job.credentials,
     )
 
 
-def _open_history(order: Order) -> tuple[History | None, Progress]:
-    """The history of a session that began here, and how far it came in a run before this one."""
-    if order.shared_dir is None or order.first is None or not order.session.startswith(TYPED):
+def _open_history(job: Order) -> tuple[History | None, Progress]:
+    """Return the history of a session that this program created, or None, and its progress from earlier runs."""
+    if job.shared_dir is None or job.first is None or not job.session.startswith(TYPED):
         return None, Progress()
-    path = Path(order.shared_dir) / HISTORY_DIR / f"{order.session}.jsonl"
+    path = Path(job.shared_dir) / HISTORY_DIR / f"{job.session}.jsonl"
     try:
-        history = History(path, order.session)
+        history = History(path, job.session)
         # Listing thousands of histories would slow down every call. Names are random, so one in 256 short ones does it.
-        if history.size > _LONG_HISTORY or order.session.endswith("00"):
+        if history.size > _LONG_HISTORY or job.session.endswith("00"):
             make_room(path.parent, f"{TYPED}*.jsonl")
         with path.open("rb") as lines:
-            return history, read_progress(lines, order.session)
+            return history, read_progress(lines, job.session)
     except OSError as error:
         print(f"client: cannot write a history: {path}: {error.strerror}", file=sys.stderr)  # noqa: T201 - not for the acks' stream
         return None, Progress()
 
 
-async def _post_lines(order: Order, client: Client, lines: AsyncIterator[str], report: Report, limit: asyncio.Timeout) -> bool:
-    """Post every line; an invalid one is reported with its number and skipped. True if there was none."""
-    all_taken, before, number = True, client.last_seq, 0
+async def _post_lines(job: Order, client: Client, lines: AsyncIterator[str], report: Report, timeout: asyncio.Timeout) -> bool:
+    """Post every line. Report and skip invalid ones, and return True if there were none."""
+    all_valid = True
+    initial_seq = client.last_seq
+    line_number = 0
     async for line in lines:
-        number += 1
-        stamp = None if order.time is None else order.time + client.last_seq - before
+        line_number += 1
+        posted = client.last_seq - initial_seq
+        stamp = None if job.time is None else job.time + posted
         try:
             await client.post(line, stamp)
         except ClientProtocolError as error:
-            all_taken = False
-            reply = {"ok": False, "session": client.session, "line": number, "code": error.code, "retry": error.retry}
-            report({**reply, "error": str(error), **_undecodable(line)})
-        if order.timeout is not None:
-            limit.reschedule(asyncio.get_running_loop().time() + order.timeout)
+            all_valid = False
+            reply = {"ok": False, "session": client.session, "line": line_number, "code": error.code, "retry": error.retry}
+            report({**reply, "error": str(error), **_describe_invalid_utf8(line)})
+        if job.timeout is not None:
+            timeout.reschedule(asyncio.get_running_loop().time() + job.timeout)
     await client.drain()
-    return all_taken
+    return all_valid
 
 
-def _undecodable(line: str) -> dict[str, object]:
-    """What to say of a line with a byte that is not UTF-8, which `surrogateescape` has turned into a lone surrogate."""
-    byte = next((ord(letter) - 0xDC00 for letter in line if "\udc80" <= letter <= "\udcff"), None)
-    return {} if byte is None else {"error": f"is not UTF-8: it has the byte 0x{byte:02X}", "byte": byte}
+def _describe_invalid_utf8(line: str) -> dict[str, object]:
+    """Return the error fields for a line that is not valid UTF-8, or nothing if it is valid."""
+    for character in line:
+        if "\udc80" <= character <= "\udcff":  # `surrogateescape` turns an invalid byte into a lone surrogate
+            byte = ord(character) - 0xDC00
+            return {"error": f"is not UTF-8: it has the byte 0x{byte:02X}", "byte": byte}
+    return {}
 
 
 async def input_lines(source: Iterable[str]) -> AsyncIterator[str]:
-    """Lines of a file that may block, read ahead by one thread."""
+    """Yield the lines of a blocking file, which a thread reads ahead."""
     loop = asyncio.get_running_loop()
     queue: asyncio.Queue[str | None] = asyncio.Queue(maxsize=1024)
 
@@ -168,9 +174,9 @@ async def input_lines(source: Iterable[str]) -> AsyncIterator[str]:
 
 
 def main(argv: Sequence[str]) -> int:
-    """`client send`: returns the exit code. If it cannot go on, its last line says why."""
+    """Run `client send`, and return the exit code. After a fatal error, the last line of output gives the reason."""
     try:
-        return asyncio.run(_run(_order(argv)))
+        return asyncio.run(_run(_parse_arguments(argv)))
     except NodeError as error:
         say({"event": "failed", "error": str(error), "file": None})
         return error.exit_code
@@ -179,7 +185,7 @@ def main(argv: Sequence[str]) -> int:
         return DiskError.exit_code if error.filename else 1
 
 
-def _order(argv: Sequence[str]) -> Order:
+def _parse_arguments(argv: Sequence[str]) -> Order:
     parser = argparse.ArgumentParser(
         prog="client send", description="Append each line of standard input, and print one JSON line per acknowledgement."
     )
@@ -196,13 +202,15 @@ def _order(argv: Sequence[str]) -> Order:
     parser.add_argument("--window", type=int, default=64, help="maximum number of unacknowledged messages (default: 64)")
     options = parser.parse_args(argv)
     if options.node:
-        nodes = tuple(_node(place, text) for place, text in enumerate(options.node))
+        nodes = tuple(_parse_node(index, text) for index, text in enumerate(options.node))
     else:
         number = os.environ.get("ID", "0")
         nodes = own_first(int(number) if number.isdigit() else 0, parse_peers("NODES", os.environ.get("NODES", "")))
-    session, first = options.session, options.first
+    session = options.session
+    first = options.first
     if session is None:
-        session, first = f"{TYPED}{secrets.token_hex(6)}", 1
+        session = f"{TYPED}{secrets.token_hex(6)}"
+        first = 1
     return Order(
         nodes,
         session,
@@ -216,17 +224,20 @@ def _order(argv: Sequence[str]) -> Order:
     )
 
 
-def _node(place: int, text: str) -> tuple[NodeId, Address]:
-    """`ID=HOST:PORT`; without an id it is called by its place."""
+def _parse_node(index: int, text: str) -> tuple[NodeId, Address]:
+    """Parse `[ID=]HOST:PORT`. The id defaults to `index`, the position among the `--node` options."""
     name, _, address = text.rpartition("=")
-    return int(name) if name.isdecimal() else place, parse_peers("--node", f"0={address}")[0]
+    node = int(name) if name.isdecimal() else index
+    return node, parse_peers("--node", f"0={address}")[0]
 
 
-async def _run(order: Order) -> int:
+async def _run(job: Order) -> int:
     source = open(  # noqa: SIM115 - stdin
         sys.stdin.fileno(), encoding="utf-8", errors="surrogateescape", newline="\n", closefd=False
     )
     stop = asyncio.Event()
-    code = stop_on_signals(stop)
-    sent = await until(stop, send_lines(order, input_lines(source), say))
-    return code[0] if code else (0 if sent else 1)
+    signal_exit_codes = stop_on_signals(stop)
+    is_complete = await until(stop, send_lines(job, input_lines(source), say))
+    if signal_exit_codes:
+        return signal_exit_codes[0]
+    return 0 if is_complete else 1

@@ -51,7 +51,7 @@ class TextSender:
         is_committed = False
         try:
             with contextlib.suppress(ConnectionError):  # recorded as unknown below
-                while not await _is_committed(reader, writer, request):
+                while not await _send_once(reader, writer, request):
                     await asyncio.sleep(RETRY_S)
                 is_committed = True
         finally:
@@ -79,8 +79,11 @@ class TextSender:
         self._streams = None
 
 
-async def _is_committed(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes) -> bool:
-    """Send a request once: True for `committed`, False for `sleep`. Raises: ConnectionError, ClientProtocolError."""
+async def _send_once(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes) -> bool:
+    """Send a request once. Return True for `committed`, False for `sleep`.
+
+    Raises: ConnectionError, ClientProtocolError.
+    """
     writer.write(request)
     received = b""
     while (parts := split_reply(received)) is None:

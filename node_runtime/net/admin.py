@@ -1,6 +1,7 @@
-"""The admin socket: JSON Lines over a UNIX socket, for `ctl`, healthchecks and the CLI.
+"""The admin socket: JSON Lines over a UNIX socket, for `ctl`, health checks and the CLI.
 
-Only the node's own user can open it, in `control.own_place` or in the data directory. It never opens a port.
+The socket is in `control.socket_directory` or in the data directory, and only the node's own user can open it. It never opens a
+TCP port.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ LINE_SECONDS = 10.0
 
 
 class AdminPort(Protocol):
-    """What the driver implements for the admin socket. An exception in any of these ends the process (rule 54)."""
+    """What the admin socket needs from the node. An exception in any of these methods ends the process (invariant 54)."""
 
     def status(self) -> dict[str, Any]:
-        """The node's state, for people and programs."""
+        """Return the node's status."""
 
     def health(self) -> tuple[bool, str]:
-        """Whether the node can decide now (rule 55), and why not."""
+        """Return whether the node can get messages decided now (invariant 55), and the reason if it cannot."""
 
     def members(self, request: dict[str, Any]) -> dict[str, Any]:
         """Carry out `{"op": "members" | "lead", …}`; a refusal is `{"ok": false, "error": …}`."""
@@ -42,12 +43,12 @@ class AdminPort(Protocol):
 class Admin:
     """Listens on the admin socket of a node."""
 
-    def __init__(self, config: NodeConfig, port: AdminPort, *, line_seconds: float = LINE_SECONDS) -> None:
+    def __init__(self, config: NodeConfig, backend: AdminPort, *, line_seconds: float = LINE_SECONDS) -> None:
         self.line_seconds = line_seconds
         self._data_dir = config.data_dir
-        self._port = port
+        self._backend = backend
         self._listener: Listener | None = None
-        self._open: dict[_Asker, None] = {}  # oldest first
+        self._connections: dict[_AdminConnection, None] = {}  # oldest first
 
     def start(self) -> None:
         """Bind the socket, replacing a stale one left by a killed node.
@@ -55,49 +56,49 @@ class Admin:
         Raises: OSError when it cannot be bound or another process listens on it.
         """
         loop = asyncio.get_running_loop()
-        self._listener = Listener(lambda: _Asker(self, loop), bind_sockets(self._data_dir))
+        self._listener = Listener(lambda: _AdminConnection(self, loop), bind_sockets(self._data_dir))
 
     def close(self) -> None:
         """Stop listening and remove the socket."""
         if self._listener is None:
             return
         self._listener.close()
-        for asker in list(self._open):
-            asker.hang_up()
+        for connection in list(self._connections):
+            connection.abort()
         self._listener = None
         remove_socket(self._data_dir)
 
     def answer(self, line: bytes) -> dict[str, Any]:
-        """The reply to one line. Never raises: an invalid request gets an error as its reply."""
+        """Return the reply to one request line. An invalid request gets an error reply."""
         try:
             request = json.loads(line)
         except (ValueError, RecursionError):
             return {"ok": False, "error": "not valid JSON"}
         op = request.get("op") if isinstance(request, dict) else None
         if op == "status":
-            return {"ok": True, **self._port.status()}
+            return {"ok": True, **self._backend.status()}
         if op == "health":
-            healthy, why = self._port.health()
+            healthy, why = self._backend.health()
             return {"ok": healthy, "healthy": healthy, "why": why}
         if op in ("fault", "faults", "heal"):
-            return self._port.fault(request)
+            return self._backend.fault(request)
         if op in ("members", "lead"):
-            return self._port.members(request)
+            return self._backend.members(request)
         return {"ok": False, "error": f"op is {op!r}. It must be status, health, members, lead, fault, faults or heal."}
 
-    def admit(self, asker: _Asker) -> None:
-        """Accept a new connection; above the limit close the oldest, so that idle ones cannot lock anybody out."""
-        self._open[asker] = None
-        if len(self._open) > MAX_CONNECTIONS:
-            next(iter(self._open)).hang_up()
+    def admit(self, connection: _AdminConnection) -> None:
+        """Register a new connection. Above the limit, close the oldest, so that idle ones cannot lock anybody out."""
+        self._connections[connection] = None
+        if len(self._connections) > MAX_CONNECTIONS:
+            next(iter(self._connections)).abort()
 
-    def forget(self, asker: _Asker) -> None:
-        """A connection has ended."""
-        self._open.pop(asker, None)
+    def forget(self, connection: _AdminConnection) -> None:
+        """Unregister a connection that has closed."""
+        self._connections.pop(connection, None)
 
 
 def bind_sockets(data_dir: str) -> list[socket.socket]:
-    """Bind the admin socket, and make `data_dir`/admin.sock lead to it too, where programs for 0.1.0 look for it.
+    """Bind the admin socket, and make it reachable as `data_dir`/admin.sock too, where programs for 0.1.0 expect it.
 
     That path is a second socket if possible: unlike a link into /tmp, it also works from outside a container.
 
@@ -111,26 +112,26 @@ def bind_sockets(data_dir: str) -> list[socket.socket]:
     second = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         _bind(second, data_dir)
-    except OSError:  # a directory that a virtual machine shares refuses sockets
+    except OSError:  # a directory shared with a virtual machine does not support sockets
         second.close()
-        with contextlib.suppress(OSError):  # it may refuse links too; votesync itself needs neither
+        with contextlib.suppress(OSError):  # it may not support links either; votesync itself needs neither
             os.symlink(target, path)
         return [first]
     return [first, second]
 
 
 def _bind_first_socket(data_dir: str) -> socket.socket:
-    """The socket for whoever asks the node in `data_dir`; it replaces a stale one left by a killed process.
+    """Bind the main socket of the node in `data_dir`, replacing a stale one left by a killed process.
 
-    The socket is in `own_place`; or in `data_dir` if /tmp cannot be used, because it is read-only, full, or somebody else has
-    made a directory of that name.
+    The socket is in `socket_directory`. It is in `data_dir` instead if /tmp is read-only or full, or if another user has
+    created a directory of that name.
 
     Raises: OSError when it cannot be bound or another process listens on it.
     """
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         try:
-            _bind(sock, _private(own_place(data_dir)))
+            _bind(sock, _make_private_directory(own_place(data_dir)))
         except FileExistsError:
             raise
         except OSError:
@@ -142,21 +143,21 @@ def _bind_first_socket(data_dir: str) -> socket.socket:
 
 
 def remove_socket(data_dir: str) -> None:
-    """Remove the sockets of a process that ends."""
-    place = own_place(data_dir)
-    for directory in (place, data_dir):
+    """Remove the admin sockets when the process exits."""
+    socket_dir = own_place(data_dir)
+    for directory in (socket_dir, data_dir):
         path = f"{directory}/{SOCKET}"
-        with contextlib.suppress(OSError):  # it may never have been made, or somebody has removed it
+        with contextlib.suppress(OSError):  # it may never have been created, or have been removed already
             if not os.path.isfile(path):
                 os.unlink(path)
     with contextlib.suppress(OSError):
-        os.rmdir(place)
+        os.rmdir(socket_dir)
 
 
-def _private(directory: str) -> str:
-    """Make a directory that only this user can enter.
+def _make_private_directory(directory: str) -> str:
+    """Create a directory that only this user can enter, and return its path.
 
-    Raises: OSError, also where it is another user's.
+    Raises: OSError, also if it belongs to another user.
     """
     with contextlib.suppress(FileExistsError):
         os.mkdir(directory, 0o700)
@@ -167,80 +168,80 @@ def _private(directory: str) -> str:
 
 
 def _bind(sock: socket.socket, directory: str) -> None:
-    """Make the socket, for this user only from the first moment on: some mounts refuse to change its mode later."""
+    """Bind the socket with mode 0600 from the start, since some mounts do not allow changing the mode later."""
     with reachable(directory) as path:
         if os.path.islink(path) and not os.path.exists(path):  # a killed node's link to a socket that is gone
             os.unlink(path)
-        _clear(path)
-        before = os.umask(0o177)
+        _remove_stale_socket(path)
+        old_umask = os.umask(0o177)
         try:
             sock.bind(path)
         finally:
-            os.umask(before)
+            os.umask(old_umask)
 
 
-class _Asker(asyncio.Protocol):
+class _AdminConnection(asyncio.Protocol):
     """One connection to the admin socket."""
 
     def __init__(self, admin: Admin, loop: asyncio.AbstractEventLoop) -> None:
         self._admin = admin
         self._loop = loop
-        self._wire: asyncio.Transport | None = None
-        self._rest = b""
+        self._transport: asyncio.Transport | None = None
+        self._partial_line = b""
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._wire = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
         self._admin.admit(self)
-        self._watch()
+        self._reset_deadline()
 
     def data_received(self, data: bytes) -> None:
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        if len(self._rest) > MAX_LINE or any(len(line) > MAX_LINE for line in lines):
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        if len(self._partial_line) > MAX_LINE or any(len(line) > MAX_LINE for line in lines):
             self._reply({"ok": False, "error": f"a line is longer than {MAX_LINE} bytes"})
             self._close()
             return
         for line in filter(None, lines):
             try:
                 reply = self._admin.answer(line)
-            except OSError as error:  # from the driver; asyncio would take it for a socket error and hide it (rule 54)
+            except OSError as error:  # from the node; asyncio would hide it as a socket error (invariant 54)
                 self._loop.call_exception_handler({"message": "an admin request failed", "exception": error})
-                self.hang_up()
+                self.abort()
                 return
             self._reply(reply)
-        self._watch()
+        self._reset_deadline()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._wire = None
+        self._transport = None
         self._admin.forget(self)
         if self._deadline is not None:
             self._deadline.cancel()
 
-    def hang_up(self) -> None:
-        """End the connection at once."""
+    def abort(self) -> None:
+        """Close the connection immediately."""
         self._admin.forget(self)
-        if self._wire is not None:
-            self._wire.abort()
+        if self._transport is not None:
+            self._transport.abort()
 
     def _reply(self, reply: dict[str, Any]) -> None:
-        if self._wire is None or self._wire.is_closing():
+        if self._transport is None or self._transport.is_closing():
             return
-        self._wire.write(json.dumps(reply, separators=(",", ":"), ensure_ascii=False).encode() + b"\n")
-        if self._wire.get_write_buffer_size() > MAX_UNREAD:
-            self.hang_up()
+        self._transport.write(json.dumps(reply, separators=(",", ":"), ensure_ascii=False).encode() + b"\n")
+        if self._transport.get_write_buffer_size() > MAX_UNREAD:
+            self.abort()
 
     def _close(self) -> None:
-        if self._wire is not None:
-            self._wire.close()
+        if self._transport is not None:
+            self._transport.close()
 
-    def _watch(self) -> None:
-        """Set a deadline for the first line, and for the rest of any line that has begun (rule 52)."""
+    def _reset_deadline(self) -> None:
+        """Restart the deadline for the next line, so that idle or slow connections are closed (invariant 52)."""
         if self._deadline is not None:
             self._deadline.cancel()
-        self._deadline = self._loop.call_later(self._admin.line_seconds, self.hang_up)
+        self._deadline = self._loop.call_later(self._admin.line_seconds, self.abort)
 
 
-def _clear(path: str) -> None:
+def _remove_stale_socket(path: str) -> None:
     """Remove a stale socket; leave anything else alone.
 
     Raises: OSError when the path is not a socket, or somebody listens on it.

@@ -1,6 +1,6 @@
-"""One client's connection: its state, its inbox, and the answers on their way out.
+"""One client connection: its state, its inbox of unprocessed input, and its queue of replies.
 
-What a connection does depends on its `ConnectionState` alone, and `TRANSITIONS` is the whole of what can change that.
+What a connection does depends only on its `ConnectionState`. `TRANSITIONS` lists every way in which that state can change.
 """
 
 from __future__ import annotations
@@ -22,68 +22,68 @@ from node_runtime.protocol.client_lines import error_line
 from node_runtime.protocol.messages import NodeId
 
 MAX_UNREAD = 1024 * 1024  # bytes of replies that a client may leave unread
-MAX_LINGER = 1024 * 1024  # bytes that a client who was refused may still send before it is cut off
+MAX_LINGER = 1024 * 1024  # bytes that a refused client may still send before it is disconnected
 LINGER_S = 2.0
-_CHOKED_AT = 256 * 1024  # bytes of unread replies
-_READER_SOCKET_BUFFER = 64 * 1024  # left alone, the kernel would keep megabytes for each slow reader
-_SECOND = 2  # periods of the gateway
+_WRITE_HIGH_WATER = 256 * 1024  # bytes of unread replies
+_READER_SOCKET_BUFFER = 64 * 1024  # by default, the kernel would buffer megabytes for each slow reader
+_ONE_SECOND = 2  # in periods of the gateway
 _FRAGMENT = 512  # bytes; a smaller read that completes no request counts as overhead
 
 
 class ConnectionState(Enum):
     """What a connection is doing."""
 
-    OPEN = auto()  # reads requests; at most half of one is in the inbox
-    WAITING = auto()  # reads nothing: what is in the inbox waits for its turn, for an earlier answer, or for memory
-    CHOKED = auto()  # reads nothing: the client leaves its answers unread
-    ENDED = auto()  # the client sends no more, and gets the answers that it is owed
-    REFUSED = auto()  # has its last answer; what still comes is thrown away
-    CLOSED = auto()  # not connected yet, or no more
+    OPEN = auto()  # reads requests; the inbox holds at most one incomplete request
+    WAITING = auto()  # reads nothing: the inbox waits for the pacer, for an earlier reply, or for memory
+    CHOKED = auto()  # reads nothing: the client is not reading its replies
+    ENDED = auto()  # the client has closed its side, and still gets its outstanding replies
+    REFUSED = auto()  # the final reply has been sent; further input is discarded
+    CLOSED = auto()  # not connected yet, or disconnected
 
 
 class ConnectionEvent(Enum):
-    """What happens to a connection."""
+    """An event that may change the state of a connection."""
 
-    LEFT_OVER = auto()  # something in the inbox has to wait
-    WORKED_OFF = auto()  # nothing has to wait any more
-    CHOKES = auto()
-    SWALLOWS = auto()  # the client reads its answers again
-    ENDS = auto()
-    IS_REFUSED = auto()
-    CLOSES = auto()
+    INPUT_DEFERRED = auto()  # something in the inbox has to wait
+    INPUT_PROCESSED = auto()  # nothing has to wait any more
+    WRITES_PAUSED = auto()  # too many replies are unread
+    WRITES_RESUMED = auto()  # the client reads its replies again
+    EOF = auto()
+    REFUSE = auto()
+    CLOSE = auto()
 
 
-_ANY = {ConnectionEvent.IS_REFUSED: ConnectionState.REFUSED, ConnectionEvent.CLOSES: ConnectionState.CLOSED}
+_FROM_ANY_STATE = {ConnectionEvent.REFUSE: ConnectionState.REFUSED, ConnectionEvent.CLOSE: ConnectionState.CLOSED}
 TRANSITIONS: dict[ConnectionState, dict[ConnectionEvent, ConnectionState]] = {  # an event that is not listed changes nothing
     ConnectionState.OPEN: {
-        ConnectionEvent.LEFT_OVER: ConnectionState.WAITING,
-        ConnectionEvent.CHOKES: ConnectionState.CHOKED,
-        ConnectionEvent.ENDS: ConnectionState.ENDED,
-        **_ANY,
+        ConnectionEvent.INPUT_DEFERRED: ConnectionState.WAITING,
+        ConnectionEvent.WRITES_PAUSED: ConnectionState.CHOKED,
+        ConnectionEvent.EOF: ConnectionState.ENDED,
+        **_FROM_ANY_STATE,
     },
     ConnectionState.WAITING: {
-        ConnectionEvent.WORKED_OFF: ConnectionState.OPEN,
-        ConnectionEvent.CHOKES: ConnectionState.CHOKED,
-        ConnectionEvent.ENDS: ConnectionState.ENDED,
-        **_ANY,
+        ConnectionEvent.INPUT_PROCESSED: ConnectionState.OPEN,
+        ConnectionEvent.WRITES_PAUSED: ConnectionState.CHOKED,
+        ConnectionEvent.EOF: ConnectionState.ENDED,
+        **_FROM_ANY_STATE,
     },
     ConnectionState.CHOKED: {
-        ConnectionEvent.SWALLOWS: ConnectionState.WAITING,
-        ConnectionEvent.ENDS: ConnectionState.ENDED,
-        **_ANY,
+        ConnectionEvent.WRITES_RESUMED: ConnectionState.WAITING,
+        ConnectionEvent.EOF: ConnectionState.ENDED,
+        **_FROM_ANY_STATE,
     },
-    ConnectionState.ENDED: _ANY,
-    ConnectionState.REFUSED: {ConnectionEvent.CLOSES: ConnectionState.CLOSED},
+    ConnectionState.ENDED: _FROM_ANY_STATE,
+    ConnectionState.REFUSED: {ConnectionEvent.CLOSE: ConnectionState.CLOSED},
     ConnectionState.CLOSED: {},
 }
-_OPEN, _ENDED, _CLOSED = (
-    ConnectionState.OPEN,
-    ConnectionState.ENDED,
-    ConnectionState.CLOSED,
-)  # for each message; an enum is slow to look them up
-_READS = ConnectionState.OPEN, ConnectionState.REFUSED  # tuples: the hash of an enum's member is a call
-_WORKS = ConnectionState.OPEN, ConnectionState.WAITING, ConnectionState.ENDED
-_IS_OVER = ConnectionState.REFUSED, ConnectionState.CLOSED
+
+# For speed, since these are tested for every message: looking up an enum member is slow, and so is hashing one for a set.
+_OPEN = ConnectionState.OPEN
+_ENDED = ConnectionState.ENDED
+_CLOSED = ConnectionState.CLOSED
+_READING_STATES = ConnectionState.OPEN, ConnectionState.REFUSED
+_PROCESSING_STATES = ConnectionState.OPEN, ConnectionState.WAITING, ConnectionState.ENDED
+_FINAL_STATES = ConnectionState.REFUSED, ConnectionState.CLOSED
 
 
 class ConnectionOwner(Protocol):
@@ -117,41 +117,41 @@ class ConnectionOwner(Protocol):
 
 
 class ClientConnection(asyncio.BufferedProtocol):
-    """See `Sink` for what its conversation may ask of it."""
+    """The connection of one client. It is the `ReplySink` of its protocol handler, and a `ReaderConnection`."""
 
     def __init__(self, gateway: ConnectionOwner) -> None:
         self.state = ConnectionState.CLOSED
-        self.seen = gateway.period  # when something came or left last
+        self.seen = gateway.period  # the last period in which data was received or sent
         self._gateway = gateway
         self._transport: asyncio.Transport
-        self._talk: Talk | None = None
+        self._handler: Talk | None = None
         self._inbox = b""
-        self._counted = 0  # bytes of the inbox that the gateway knows of
-        self._out: list[str] = []
+        self._reported_size = 0  # size of the inbox as last reported to `Inboxes`
+        self._replies: list[str] = []
         self._is_reading = True
-        self._lingered = 0  # bytes that came after the refusal
-        self._fragments = 0
-        self._period = gateway.period
-        self._forgiven = -FREE_BURST - 1 if gateway.has_churn() else 0
-        self._backlog_period = -2  # when it had a backlog last
+        self._discarded_bytes = 0  # bytes received after the refusal
+        self._fragments = 0  # small reads that completed no request
+        self._forgiven_period = gateway.period  # when `_forgiven_overhead` was last updated
+        self._forgiven_overhead = 0  # overhead that no longer counts toward the rate limit
+        if gateway.has_churn():
+            self._forgiven_overhead = -FREE_BURST - 1  # start out rate-limited
+        self._backlog_period = -2  # the last period in which it had a backlog
 
-    # --- the event loop calls these ---
+    # --- called by the event loop ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport, self.state = (
-            cast("asyncio.Transport", transport),
-            ConnectionState.OPEN,
-        )  # uvloop's is none by inheritance
-        self._transport.set_write_buffer_limits(high=_CHOKED_AT)
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's transport has the same methods but another base class
+        self.state = ConnectionState.OPEN
+        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_WATER)
         sock = transport.get_extra_info("socket")
-        with contextlib.suppress(OSError):  # a client that hung up at once is told by connection_lost
+        with contextlib.suppress(OSError):  # if the client is gone, connection_lost follows
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if not self._gateway.add(self):
-            why = "all clients of this node wait for answers, and it has no room for more; use another node"
+            why = "too many connections, and all of them are waiting for replies; use another node"
             self.refuse(error_line("too_many", why, retry=True))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._happens(ConnectionEvent.CLOSES)
+        self._transition(ConnectionEvent.CLOSE)
         self._set_inbox(b"")
         self._gateway.drop(self)
 
@@ -159,102 +159,114 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self._gateway.inboxes.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
+        """Process the bytes that the event loop has just read into the shared buffer."""
         gateway = self._gateway
         self.seen = gateway.period
-        if self.state in _IS_OVER:
-            self._lingered += nbytes
-            if self._lingered > MAX_LINGER:
-                self.abort()
+        if self.state in _FINAL_STATES:
+            self._discard_input(nbytes)
             return
         data = gateway.inboxes.buffer[:nbytes].tobytes()
-        before, talk = len(self._inbox), self._talk
-        is_idle = not before and self.state is _OPEN and self not in gateway.deadlines
-        if (
-            is_idle
-            and type(talk) is NativeTalk
-            and self._fragments + talk.overhead == self._forgiven
-            and talk.take_single(data)
-        ):
-            self._period = gateway.period  # there was nothing to forgive
-            if gateway.period > self._backlog_period + 1:
-                gateway.light_period = gateway.period
-            return
-        self._inbox = self._inbox + data if before else data
+        size_before = len(self._inbox)
+        handler = self._handler
+
+        # Fast path: an idle client without overhead sends exactly one message. It is inline to save a call per message.
+        is_idle = size_before == 0 and self.state is _OPEN and self not in gateway.deadlines
+        if is_idle and type(handler) is NativeTalk:
+            has_overhead = self._fragments + handler.overhead != self._forgiven_overhead
+            if not has_overhead and handler.take_single(data):
+                self._forgiven_period = gateway.period  # all that `_is_limited` would change
+                had_recent_backlog = gateway.period <= self._backlog_period + 1
+                if not had_recent_backlog:
+                    gateway.light_period = gateway.period
+                return
+
+        self._inbox += data
         if self._is_limited():
             self._set_inbox(self._inbox)
-            self._wait_for_turn()
+            self._join_pacer_queue()
             return
         self.work()
-        if nbytes < _FRAGMENT and len(self._inbox) == before + nbytes:
+        if nbytes < _FRAGMENT and len(self._inbox) == size_before + nbytes:  # no request was completed
             self._fragments += 1
 
     def eof_received(self) -> bool:
-        self._happens(ConnectionEvent.ENDS)
+        self._transition(ConnectionEvent.EOF)
         self.work()
         return self.state is ConnectionState.ENDED and not self._is_settled()
 
     def pause_writing(self) -> None:
-        self._happens(ConnectionEvent.CHOKES)
+        self._transition(ConnectionEvent.WRITES_PAUSED)
 
     def resume_writing(self) -> None:
         self._gateway.readers.resume(self)
         if self.state is ConnectionState.CHOKED:
-            self._happens(ConnectionEvent.SWALLOWS)
-            self._wait_for_turn()
+            self._transition(ConnectionEvent.WRITES_RESUMED)
+            self._join_pacer_queue()
 
-    # --- the gateway, the pacer and the conversation call these ---
+    # --- called by the gateway, the pacer and the protocol handler ---
 
     def work(self, most: int = SLICE) -> int:
-        """Work on the first requests of the inbox; returns how many of them were no messages."""
-        if self.state not in _WORKS:
+        """Process up to `limit` requests from the inbox. Return how many of them added no message."""
+        if self.state not in _PROCESSING_STATES:
             return 0
-        gateway, talk, before = self._gateway, self._talk or self._choose(), len(self._inbox)
-        if talk is None:
-            self._leave(Rest.HALF, before)
+        gateway = self._gateway
+        handler = self._handler or self._detect_protocol()
+        size_before = len(self._inbox)
+        if handler is None:
+            self._finish_slice(Rest.HALF, size_before)
             return 0
-        overhead = talk.overhead
-        self._inbox = talk.feed(self._inbox, min(most, FIRST_SLICE + talk.added))
-        if self.state is ConnectionState.ENDED and talk.rest is Rest.HALF:
-            self._inbox = talk.end(self._inbox)
-        if talk.rest is Rest.WHOLE:
+        overhead_before = handler.overhead
+        self._inbox = handler.feed(self._inbox, min(most, FIRST_SLICE + handler.added))
+        if self.state is ConnectionState.ENDED and handler.rest is Rest.HALF:
+            self._inbox = handler.end(self._inbox)
+
+        if handler.rest is Rest.WHOLE:
             self._backlog_period = gateway.period
-        elif len(self._inbox) < before and talk.overhead == overhead and gateway.period > self._backlog_period + 1:
-            gateway.light_period = gateway.period
-        if self._inbox or self._counted or self.state is not ConnectionState.OPEN or self in gateway.deadlines:
-            self._leave(talk.rest if self._inbox else Rest.HALF, before)
-        elif self._out:
+        else:
+            took_only_messages = len(self._inbox) < size_before and handler.overhead == overhead_before
+            had_recent_backlog = gateway.period <= self._backlog_period + 1
+            if took_only_messages and not had_recent_backlog:
+                gateway.light_period = gateway.period
+
+        if self._inbox:
+            self._finish_slice(handler.rest, size_before)
+        elif self._reported_size or self.state is not ConnectionState.OPEN or self in gateway.deadlines:
+            self._finish_slice(Rest.HALF, size_before)
+        elif self._replies:
             self.write()
-        return talk.overhead - overhead
+        return handler.overhead - overhead_before
 
     def go_on(self) -> None:
-        """There is memory for the other half of a request."""
-        self._happens(ConnectionEvent.WORKED_OFF)
+        """Resume reading an incomplete request, now that there is memory for it."""
+        self._transition(ConnectionEvent.INPUT_PROCESSED)
         self._gateway.expect(self)
 
     def is_waiting(self) -> bool:
-        """Whether the client waits for an answer of the node."""
-        return self._talk is not None and (self._talk.is_waiting() or self in self._gateway.readers.streams)
+        """Return whether the client is waiting for a reply from the node."""
+        return self._handler is not None and (self._handler.is_waiting() or self in self._gateway.readers.streams)
 
     def is_silent(self) -> bool:
-        """Whether nothing is owed to the client, which has never said a word, or none for a second."""
-        is_quiet = self._talk is None or self._gateway.period - self.seen > _SECOND
+        """Return whether the client is owed no reply, and has sent no request yet or none for a second."""
+        is_quiet = self._handler is None or self._gateway.period - self.seen > _ONE_SECOND
         return is_quiet and self.state is not ConnectionState.WAITING and not self.is_waiting()
 
     def was_useful(self) -> bool:
-        """Whether a message of the client was written, or is about to be."""
-        return self._talk is not None and (self._talk.added > 0 or self._talk.is_waiting())
+        """Return whether a message of this client has been written, or is about to be."""
+        return self._handler is not None and (self._handler.added > 0 or self._handler.is_waiting())
 
     def unread(self) -> int:
-        """Bytes of answers that the client has not read."""
-        return 0 if self.state is ConnectionState.CLOSED else self._transport.get_write_buffer_size()
+        """Return how many bytes of replies the kernel has not accepted yet."""
+        if self.state is ConnectionState.CLOSED:
+            return 0
+        return self._transport.get_write_buffer_size()
 
     def reply(self, text: str) -> None:
         """See `Sink`."""
-        if self.state in _IS_OVER:
+        if self.state in _FINAL_STATES:
             return
-        if not self._out:
+        if not self._replies:
             self._gateway.dirty.append(self)
-        self._out.append(text)
+        self._replies.append(text)
 
     def start_read(self, request: dict[str, Any]) -> None:
         """See `Sink`."""
@@ -263,41 +275,47 @@ class ClientConnection(asyncio.BufferedProtocol):
     def limit_buffers(self) -> None:
         """See `ReaderConnection`."""
         self._transport.set_write_buffer_limits(high=0)
-        with contextlib.suppress(OSError):  # a client that hung up is told by connection_lost
+        with contextlib.suppress(OSError):  # if the client is gone, connection_lost follows
             self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _READER_SOCKET_BUFFER)
 
     def send(self, text: str) -> None:
         """See `ReaderConnection`."""
-        if self.state in _IS_OVER or self._transport.is_closing():
+        if self.state in _FINAL_STATES or self._transport.is_closing():
             self._gateway.readers.discard(self)
             return
-        self._out.append(text)
+        self._replies.append(text)
         self.write()
 
     def refuse(self, text: str) -> None:
-        """See `Sink`. Closing with unread input would reset the connection and lose the answer: let it drain first."""
+        """Send a final reply and close the connection.
+
+        Closing with unread input would reset the connection and lose the reply, so the input is drained first.
+        """
         has_ended = self.state is ConnectionState.ENDED
         self.reply(text)
         self.write()
         if self.state is ConnectionState.CLOSED:
             return
         self._set_inbox(b"")
-        self._happens(ConnectionEvent.IS_REFUSED)
+        self._transition(ConnectionEvent.REFUSE)
         if has_ended or not self._transport.can_write_eof():
             self._transport.close()
             return
-        with contextlib.suppress(OSError):  # a client that hung up meanwhile is told by connection_lost
+        with contextlib.suppress(OSError):  # if the client is gone, connection_lost follows
             self._transport.write_eof()
         self._gateway.expect(self, LINGER_S)
 
     def dismiss(self) -> None:
-        """Another client needs the place of this one, which has been silent for the longest time."""
-        why = "this node had no room for more clients, and this one was silent for the longest time; connect again"
-        self.reply(self._error("idle", why))
-        is_choked = self.state is ConnectionState.CHOKED
+        """Close this connection, which has been idle the longest, to make room for another client."""
+        why = "too many connections, and this one was idle the longest; connect again"
+        self.reply(self._format_error("idle", why))
+        is_write_blocked = self.state is ConnectionState.CHOKED
         self.write()
-        self._happens(ConnectionEvent.IS_REFUSED)
-        self.abort() if is_choked else self.close()  # no unread input will reset it
+        self._transition(ConnectionEvent.REFUSE)
+        if is_write_blocked:
+            self.abort()
+        else:
+            self.close()  # there is no unread input that would reset the connection
 
     def again(self) -> None:
         """See `Sink`."""
@@ -305,136 +323,154 @@ class ClientConnection(asyncio.BufferedProtocol):
             asyncio.get_running_loop().call_soon(self.work)
 
     def write(self) -> None:
-        """Send the queued replies in one piece; a client that left too many unread is cut off."""
-        out = self._out
-        if self.state is _CLOSED or not out:
+        """Send the queued replies in one write. Disconnect a client that has left too many unread."""
+        replies = self._replies
+        if self.state is _CLOSED or not replies:
             return
-        self._out = []
+        self._replies = []
         self.seen = self._gateway.period
         if self._transport.get_write_buffer_size() > MAX_UNREAD:
             self.cut_off()
             return
-        self._transport.write("".join(out).encode())
+        self._transport.write("".join(replies).encode())
         if self.state is _ENDED:
             self._close_if_settled()
 
     def cut_off(self) -> None:
-        """The client leaves too much unread."""
+        """Disconnect a client that has left too many replies unread."""
         self._gateway.port.on_refused("client", "slow_reader")
         self.abort()
 
     def fail(self, reason: str) -> None:
-        """TLS failed: end the connection."""
+        """Report a TLS failure and close the connection."""
         self._gateway.port.on_refused("client", reason)
         self.close()
 
     def close(self) -> None:
-        """End the connection after what is queued."""
+        """Close the connection once the written data has been sent."""
         if self.state is not ConnectionState.CLOSED:
             self._transport.close()
 
     def abort(self) -> None:
-        """End the connection at once."""
+        """Close the connection immediately."""
         if self.state is not ConnectionState.CLOSED:
             self._transport.abort()
 
     def overdue(self) -> None:
-        """The deadline passed."""
-        if self.state in _IS_OVER:
+        """Close the connection because its deadline has passed."""
+        if self.state in _FINAL_STATES:
             self.abort()
             return
         if self in self._gateway.inboxes.waiting:  # not the client's fault: the node has stopped reading
             self._gateway.port.on_refused("client", "busy")
-            self.refuse(self._error("busy", "this node was too busy to read the whole request; connect and send it again"))
+            why = "this node was too busy to read the whole request; connect and send it again"
+            self.refuse(self._format_error("busy", why))
             return
         self._gateway.port.on_refused("client", "half_line")
-        self.refuse(self._error("half_line", "the request was incomplete; end each one with a newline"))
+        self.refuse(self._format_error("half_line", "the request was incomplete; end each one with a newline"))
 
-    # --- the rest is its own business ---
+    # --- internals ---
 
-    def _happens(self, event: ConnectionEvent) -> None:
-        """Change the state, and read from the socket or not, as it demands."""
+    def _discard_input(self, nbytes: int) -> None:
+        """Count input that arrives after a refusal, and disconnect if there is too much of it."""
+        self._discarded_bytes += nbytes
+        if self._discarded_bytes > MAX_LINGER:
+            self.abort()
+
+    def _transition(self, event: ConnectionEvent) -> None:
+        """Apply an event to the state, and pause or resume reading as the new state requires."""
         self.state = TRANSITIONS[self.state].get(event, self.state)
-        is_reading = self.state in _READS
+        is_reading = self.state in _READING_STATES
         if is_reading != self._is_reading and self.state not in (ConnectionState.ENDED, ConnectionState.CLOSED):
             self._is_reading = is_reading
-            self._transport.resume_reading() if is_reading else self._transport.pause_reading()
+            if is_reading:
+                self._transport.resume_reading()
+            else:
+                self._transport.pause_reading()
 
-    def _choose(self) -> Talk | None:
-        """The first bytes tell the protocol."""
+    def _detect_protocol(self) -> Talk | None:
+        """Create the protocol handler from the first bytes. Return None if more are needed, or the client was refused."""
         start = self._inbox[: len(PREFIX)]
         gateway = self._gateway
         if start == PREFIX and gateway.token is not None:
             gateway.port.on_refused("client", "no_token")
-            self.refuse("error: this node lets nobody in without a token; use the JSON protocol, see docs/PROTOCOL.md\n")
+            self.refuse("error: this node requires a token; use the JSON protocol, see docs/PROTOCOL.md\n")
         elif start == PREFIX:
-            self._talk = TextTalk(gateway.text_name(), gateway.node, gateway.port, self)
+            self._handler = TextTalk(gateway.text_name(), gateway.node, gateway.port, self)
         elif is_http(self._inbox):
-            self._talk = MonitoringTalk(gateway.port, self, gateway.token)
+            self._handler = MonitoringTalk(gateway.port, self, gateway.token)
         elif not PREFIX.startswith(start):
-            self._talk = NativeTalk(gateway.node, gateway.port, self, gateway.token)
-        return self._talk
+            self._handler = NativeTalk(gateway.node, gateway.port, self, gateway.token)
+        return self._handler
 
-    def _leave(self, rest: Rest, before: int) -> None:
-        """Wait for whatever the rest of the inbox, which had `before` bytes, needs."""
-        if self.state in _IS_OVER:
+    def _finish_slice(self, reason: Rest, size_before: int) -> None:
+        """Update memory use, state and deadline after processing, and send the replies.
+
+        `reason` is what the remaining input waits for. The inbox had `size_before` bytes before processing.
+        """
+        if self.state in _FINAL_STATES:
             return
         gateway = self._gateway
-        if self._inbox or self._counted:
+        if self._inbox or self._reported_size:
             self._set_inbox(self._inbox)
-        if rest is Rest.WHOLE:
-            self._wait_for_turn()
-        elif rest is Rest.LATER or (self._inbox and gateway.inboxes.has_to_wait(self)):
-            self._happens(ConnectionEvent.LEFT_OVER)
+        if reason is Rest.WHOLE:
+            self._join_pacer_queue()
+        elif reason is Rest.LATER or (self._inbox and gateway.inboxes.has_to_wait(self)):
+            self._transition(ConnectionEvent.INPUT_DEFERRED)
         else:
-            self._happens(ConnectionEvent.WORKED_OFF)
+            self._transition(ConnectionEvent.INPUT_PROCESSED)
         if self._inbox or self in gateway.deadlines:
-            self._watch(before)
-        if self._out:
+            self._update_deadline(size_before)
+        if self._replies:
             self.write()
         elif self.state is ConnectionState.ENDED:
             self._close_if_settled()
 
     def _set_inbox(self, data: bytes) -> None:
         self._inbox = data
-        before, self._counted = self._counted, len(data)
-        self._gateway.inboxes.change(self, len(data), before)
+        size_before = self._reported_size
+        self._reported_size = len(data)
+        self._gateway.inboxes.change(self, len(data), size_before)
 
-    def _wait_for_turn(self) -> None:
-        self._happens(ConnectionEvent.LEFT_OVER)
+    def _join_pacer_queue(self) -> None:
+        self._transition(ConnectionEvent.INPUT_DEFERRED)
         self._gateway.pacer.enqueue(self, is_limited=self._is_limited())
 
     def _is_limited(self) -> bool:
-        """Whether more of its recent requests than are free added no message."""
-        talk = self._talk
-        overhead = self._fragments + (talk.overhead if talk is not None else 0)
-        if self._forgiven < 0 and talk is not None and talk.added:
-            self._forgiven = 0  # it came while others came and went, but is none of them
-        free = (self._gateway.period - self._period) * FREE_REQUESTS
-        self._period = self._gateway.period
-        self._forgiven = min(overhead, self._forgiven + free)
-        return overhead - self._forgiven > FREE_BURST
+        """Return whether the client has recently sent too many requests that added no message."""
+        handler = self._handler
+        overhead = self._fragments
+        if handler is not None:
+            overhead += handler.overhead
+            if self._forgiven_overhead < 0 and handler.added:
+                self._forgiven_overhead = 0  # it connected during a flood of useless connections, but is not one of them
+        allowance = (self._gateway.period - self._forgiven_period) * FREE_REQUESTS
+        self._forgiven_period = self._gateway.period
+        self._forgiven_overhead = min(overhead, self._forgiven_overhead + allowance)
+        return overhead - self._forgiven_overhead > FREE_BURST
 
-    def _watch(self, before: int) -> None:
-        """Half a request has a deadline; one that waits for the node has none."""
+    def _update_deadline(self, size_before: int) -> None:
+        """Set a deadline for an incomplete request. Clear it if the inbox is empty or is waiting for the node."""
         gateway = self._gateway
-        if gateway.token is not None and (self._talk is None or not self._talk.is_let_in):
-            return  # whatever else it sends, it has to show the token in time
+        if gateway.token is not None and (self._handler is None or not self._handler.is_let_in):
+            return  # the deadline for presenting the token stays, whatever else the client sends
         if not self._inbox or (self.state is ConnectionState.WAITING and self not in gateway.inboxes.waiting):
             gateway.deadlines.pop(self, None)
-        elif len(self._inbox) < before or self not in gateway.deadlines:
+        elif len(self._inbox) < size_before or self not in gateway.deadlines:
             gateway.expect(self)
 
     def _is_settled(self) -> bool:
-        """Whether a client that sends no more has all its answers."""
-        return not self._inbox and not self._out and not self.is_waiting()
+        """Return whether every request has been processed and every reply sent."""
+        return not self._inbox and not self._replies and not self.is_waiting()
 
     def _close_if_settled(self) -> None:
         if self._is_settled():
             self._transport.close()
 
-    def _error(self, code: str, why: str) -> str:
-        """A last line, in the protocol that the client speaks."""
-        if isinstance(self._talk, MonitoringTalk):
+    def _format_error(self, code: str, why: str) -> str:
+        """Return a final error reply in the client's protocol."""
+        if isinstance(self._handler, MonitoringTalk):
             return response(408, f"{why}\n")
-        return f"error: {why}\n" if isinstance(self._talk, TextTalk) else error_line(code, why, retry=True)
+        if isinstance(self._handler, TextTalk):
+            return f"error: {why}\n"
+        return error_line(code, why, retry=True)

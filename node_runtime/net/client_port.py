@@ -1,4 +1,4 @@
-"""What the client port asks of the node and what the node answers: the two ends of `gateway.py`."""
+"""The interfaces between the node, the client connections and their protocol handlers."""
 
 from __future__ import annotations
 
@@ -12,43 +12,49 @@ from node_runtime.protocol.messages import Message, Row
 
 
 class Rest(Enum):
-    """What a conversation left over waits for."""
+    """What the input that a protocol handler has left unprocessed is waiting for."""
 
-    HALF = auto()  # its client, who has to send the other half
-    WHOLE = auto()  # its turn, or room on the node: these are whole requests
-    LATER = auto()  # the answer to the request before it
+    HALF = auto()  # the client, which has to send the rest of a request
+    WHOLE = auto()  # the pacer, or room in the node's queue; the requests are complete
+    LATER = auto()  # the reply to the previous request
 
 
 class Replies(Protocol):
-    """Where the node's answers go: one conversation with one client."""
+    """Receives the node's results for the messages of one client."""
 
     def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
-        """Messages of `session` are decided and written (rule 37), in seq order; `again`: before this client sent them."""
+        """Report that messages of `session` are decided and written (invariant 37), in seq order.
+
+        `is_duplicate` means that they were already written before this client sent them.
+        """
 
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
-        """A message was not taken, or its fate is unknown so far (`retry`: send it again, from `expected` on)."""
+        """Report that a message was rejected, or that its outcome is still unknown.
+
+        With `retry`, the client should send it again, starting from number `expected`.
+        """
 
 
 class NodePort(Protocol):
-    """What the driver does for the gateway."""
+    """What the gateway needs from the node."""
 
     @property
     def cluster(self) -> str:
         """The name of the cluster."""
 
     def submit(self, messages: list[Message], client: Replies) -> None:
-        """Take new messages in order. They are valid; gaps and duplicates are the node's to judge."""
+        """Queue valid messages in order. The node checks them for gaps and duplicates."""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
-        """Call `answer` with the highest number of the session that is decided and in the file, as of now or later (rule 57).
+        """Call `answer` with the session's highest number that is decided and in the file.
 
-        It is None where no majority confirms it.
+        The number is never older than the question (invariant 57). It is None if no majority confirms it.
         """
 
     def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
-        """Call `answer` with an offset behind everything that any node has acknowledged so far (rule 113).
+        """Call `answer` with an offset past everything that any node has acknowledged so far (invariant 113).
 
-        This node's file has all bytes before it. It is None where no majority confirms it.
+        This node's file has all bytes before that offset. It is None if no majority confirms it.
         """
 
     def log_end(self) -> int:
@@ -58,78 +64,75 @@ class NodePort(Protocol):
         """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
 
     def can_take(self, *, more: bool = False) -> bool:
-        """Whether the queue has room for a client, or for `more` of one that has messages there.
+        """Return whether the queue has room for a new client or, with `more`, for one that already has messages in it.
 
-        While it has none, no more is read from sockets that bring messages.
+        While it has no room, sockets that bring messages are not read.
         """
 
     def waiting(self) -> int:
-        """How many messages are in the queue."""
+        """Return the number of messages in the queue."""
 
     def has_leader(self) -> bool:
-        """Whether this node is in touch with a leader."""
+        """Return whether this node is in contact with a leader."""
 
     def status_line(self) -> str:
-        """The answer to `status`."""
+        """Return the reply to a `status` request."""
 
     def health(self) -> tuple[bool, str]:
-        """Whether this node can have messages decided, and why not."""
+        """Return whether this node can get messages decided, and the reason if it cannot."""
 
     def outage(self) -> str:
-        """Why requests time out although a majority may be there, such as a file that cannot be written; or empty."""
+        """Return why requests time out even though a majority may be up, such as an unwritable file, or else ""."""
 
     def metrics(self) -> str:
-        """What a monitoring tool wants to know, in the text format of OpenMetrics."""
+        """Return the node's metrics in the OpenMetrics text format."""
 
     def on_refused(self, port: str, reason: str) -> None:
-        """Input from outside was turned away."""
+        """Record that a connection or request was refused."""
 
 
-def check_cluster(port: NodePort, cluster: object) -> None:
-    """Refuse a client that means another cluster, whose node had this address before.
+def check_cluster(backend: NodePort, cluster: object) -> None:
+    """Refuse a client that expects another cluster, whose node used to have this address.
 
     Raises: ClientProtocolError.
     """
-    if cluster is not None and cluster != port.cluster:
-        why = f"this node belongs to cluster {port.cluster}; use another node"
+    if cluster is not None and cluster != backend.cluster:
+        why = f"this node belongs to cluster {backend.cluster}; use another node"
         raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
 
 
 class Sink(Protocol):
-    """The connection, as a conversation sees it."""
+    """What a protocol handler needs from its connection."""
 
     def reply(self, text: str) -> None:
-        """Queue an answer; it leaves with the next flush."""
+        """Queue a reply for the next flush."""
 
     def refuse(self, text: str) -> None:
-        """Queue a last answer and close."""
+        """Send a final reply and close the connection."""
 
     def start_read(self, request: dict[str, Any]) -> None:
-        """Have a `read` request answered.
+        """Start serving a `read` request.
 
         Raises: ClientProtocolError.
         """
 
     def again(self) -> None:
-        """The conversation can go on with what it left in the inbox."""
+        """Schedule another call of `feed` for the input that the handler has left in the inbox."""
 
 
 class Talk(Replies, Protocol):
-    """A conversation in one of the two protocols. `added` counts its messages in the file, `overhead` other requests.
+    """Parses the requests of one connection and formats its replies. It does no I/O."""
 
-    `rest` says what the bytes that `feed` returned wait for. The client `is_let_in` once it has shown the token that is wanted.
-    """
-
-    added: int
-    overhead: int
-    rest: Rest
-    is_let_in: bool
+    added: int  # messages of this client that were written to the file
+    overhead: int  # requests that added no message
+    rest: Rest  # what the bytes returned by `feed` are waiting for
+    is_let_in: bool  # the client has presented the token, or none is required
 
     def feed(self, data: bytes, most: int = SLICE) -> bytes:
-        """Work on the first `most` requests; returns what is left over for the next call."""
+        """Process up to `limit` requests. Return the remaining bytes, to be passed to the next call."""
 
     def end(self, data: bytes) -> bytes:
-        """The client sends no more and `data` was left over; returns what still has to wait for `feed`."""
+        """Process the remaining `data` after the client has closed its side. Return what still has to wait for `feed`."""
 
     def is_waiting(self) -> bool:
-        """Whether an answer of the node is still to come."""
+        """Return whether a result from the node is outstanding."""

@@ -1,6 +1,6 @@
-"""Client of a node's admin socket: `python -m node_runtime ctl status|health|faults|heal|fault …`, and `ask` for programs.
+"""The client of a node's admin socket: `python -m node_runtime ctl …`, and `send_request` for programs.
 
-It imports next to nothing, for a healthcheck starts it every second.
+It imports very little, because a health check starts it every second.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from contextlib import contextmanager
 
 SOCKET = "admin.sock"
 MAX_REPLY = 4 * 1024 * 1024
-_LONGEST = 100  # bytes that a socket's path may have on any system (macOS: 103, Linux: 107)
-_PRIME = 2**64 - 59  # the largest with 64 bits
+_MAX_PATH_BYTES = 100  # bytes of a socket path that work on every system (macOS: 103, Linux: 107)
+_PRIME = 2**64 - 59  # the largest 64-bit prime
 _USAGE = """usage: python -m node_runtime ctl [--data-dir DIR] [--timeout SECONDS] COMMAND
   status | health | faults | heal [ID]
   fault cut|delay|rate|drop|dup|reorder|skew|fsync|eio|move
@@ -28,19 +28,20 @@ class _UsageError(Exception):
 
 
 def ask(data_dir: str, request: dict[str, object], timeout: float = 5.0, root: str = "") -> dict[str, object]:
-    """Send one request to the node whose journal lies in `data_dir`, and return its reply.
+    """Send one request to the node whose journal is in `data_dir`, and return its reply.
 
-    `root`: where this process sees the node's root directory, if the node has another one.
-    Raises: OSError when no node answers there in `timeout` seconds, ValueError when what answers is not a node.
+    If the node has another root directory, `root` is the path at which this process sees it.
+
+    Raises: OSError if no node answers within `timeout` seconds, ValueError if the reply is not from a node.
     """
     with connect(data_dir, timeout, root) as sock:
         sock.sendall(json.dumps(request).encode() + b"\n")
         reply = bytearray()
         while not reply.endswith(b"\n"):
-            part = sock.recv(65536)
-            if not part:
+            chunk = sock.recv(65536)
+            if not chunk:
                 raise ConnectionError("the node closed the connection before it answered")
-            reply += part
+            reply += chunk
             if len(reply) > MAX_REPLY:
                 raise ValueError(f"the reply is longer than {MAX_REPLY} bytes")
     answer = json.loads(reply)
@@ -50,34 +51,37 @@ def ask(data_dir: str, request: dict[str, object], timeout: float = 5.0, root: s
 
 
 def own_place(data_dir: str) -> str:
-    """The directory of the node's socket: the machine's own, for a directory that a virtual machine shares takes no sockets.
+    """Return the directory of the node's socket. Its name is a hash of `data_dir`, so that clients need not search for it.
 
-    Its name follows from that of `data_dir`, so that whoever asks finds it without a search.
+    It is in /tmp, because `data_dir` may be shared with a virtual machine, and such directories do not support sockets.
     """
-    return f"/tmp/votesync-{int.from_bytes(os.fsencode(os.path.abspath(data_dir)), 'big') % _PRIME:016x}"
+    path = os.fsencode(os.path.abspath(data_dir))
+    digest = int.from_bytes(path, "big") % _PRIME
+    return f"/tmp/votesync-{digest:016x}"
 
 
 def connect(data_dir: str, timeout: float, root: str = "") -> socket.socket:
-    """A connection to a node's socket; see `ask`. Older versions, and nodes that cannot use /tmp, have it in `data_dir`.
+    """Connect to a node's socket; see `send_request`. Older versions, and nodes that cannot use /tmp, have it in `data_dir`.
 
     Raises: OSError.
     """
-    place, journal = root + own_place(data_dir), root + data_dir
+    socket_dir = root + own_place(data_dir)
+    journal_dir = root + data_dir
     try:
-        if _is_trusted(os.lstat(place).st_uid, journal):
-            return _connect(f"{place}/{SOCKET}", timeout)
-        problem: OSError = PermissionError(f"{place} belongs to another user")
+        if _is_trusted(os.lstat(socket_dir).st_uid, journal_dir):
+            return _connect(f"{socket_dir}/{SOCKET}", timeout)
+        problem: OSError = PermissionError(f"{socket_dir} belongs to another user")
     except (FileNotFoundError, ConnectionRefusedError, PermissionError) as error:
         problem = error
     try:
-        with reachable(journal) as path:
+        with reachable(journal_dir) as path:
             return _connect(path, timeout)
     except FileNotFoundError:
         raise problem from None
 
 
 def _is_trusted(owner: int, data_dir: str) -> bool:
-    """Whether what a user has put into /tmp is the node's: anybody may make a directory of that name first."""
+    """Return whether a directory in /tmp with this owner can be the node's. Any user could have created it first."""
     return owner in (0, os.geteuid()) or owner == os.stat(data_dir).st_uid
 
 
@@ -94,9 +98,9 @@ def _connect(path: str, timeout: float) -> socket.socket:
 
 @contextmanager
 def reachable(data_dir: str) -> Iterator[str]:
-    """A path to a socket in `data_dir` that is short enough for a socket address, however long that is."""
+    """Yield a path to the socket in `data_dir` that fits into a socket address, however long `data_dir` is."""
     path = os.path.join(data_dir, SOCKET)
-    if len(os.fsencode(path)) <= _LONGEST:
+    if len(os.fsencode(path)) <= _MAX_PATH_BYTES:
         yield path
     elif os.path.isdir("/proc/self/fd"):
         directory = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY)
@@ -107,17 +111,20 @@ def reachable(data_dir: str) -> Iterator[str]:
     else:
         import tempfile  # imported here, as it would double the start-up time of a healthcheck
 
-        with tempfile.TemporaryDirectory() as shelter:
-            link = os.path.join(shelter, "d")
+        with tempfile.TemporaryDirectory() as temporary:
+            link = os.path.join(temporary, "d")
             os.symlink(os.path.abspath(data_dir), link)
             yield os.path.join(link, SOCKET)
 
 
 def main(argv: list[str]) -> int:
-    """Run one command and print its reply as a JSON line. Returns 0: fine; 1: refused, unhealthy or no answer; 2: usage."""
+    """Run one command and print its reply as a JSON line.
+
+    Return 0 on success, 1 if the node refuses, is unhealthy or does not answer, and 2 for a usage error.
+    """
     try:
-        options, words = _options(argv, {"--data-dir": str, "--timeout": float})
-        request = _request(words)
+        options, args = _parse_options(argv, {"--data-dir": str, "--timeout": float})
+        request = _request(args)
     except _UsageError as error:
         sys.stderr.write(f"{error}\n{_USAGE}\n")
         return 2
@@ -132,10 +139,10 @@ def main(argv: list[str]) -> int:
     return 0 if reply.get("ok") is True else 1
 
 
-def _request(words: list[str]) -> dict[str, object]:
-    if not words:
+def _request(args: list[str]) -> dict[str, object]:
+    if not args:
         raise _UsageError("missing command")
-    command, rest = words[0], words[1:]
+    command, *rest = args
     if command.startswith("{") and not rest:
         try:
             request = json.loads(command)
@@ -145,42 +152,48 @@ def _request(words: list[str]) -> dict[str, object]:
     if command in {"status", "health", "faults"} and not rest:
         return {"op": command}
     if command == "heal" and len(rest) <= 1:
-        return {"op": "heal"} | ({"id": _read("heal", rest[0], int)} if rest else {})
+        if rest:
+            return {"op": "heal", "id": _parse_value("heal", rest[0], int)}
+        return {"op": "heal"}
     if command == "fault":
-        return _fault(rest)
-    raise _UsageError(f"cannot understand {' '.join(words)!r}")
+        return _parse_fault(rest)
+    raise _UsageError(f"cannot understand {' '.join(args)!r}")
 
 
-def _fault(words: list[str]) -> dict[str, object]:
+def _parse_fault(args: list[str]) -> dict[str, object]:
     numbers = {"--amount": float, "--jitter": float, "--for-ms": float}
-    options, rest = _options(words, {"--from": _ids, "--to": _ids, "--seed": int, **numbers})
+    options, rest = _parse_options(args, {"--from": _parse_ids, "--to": _parse_ids, "--seed": int, **numbers})
     if len(rest) != 1:
         raise _UsageError("a fault takes exactly one kind")
-    return {"op": "fault", "kind": rest[0]} | {name[2:].replace("-", "_"): value for name, value in options.items()}
+    request: dict[str, object] = {"op": "fault", "kind": rest[0]}
+    for option, value in options.items():
+        field = option.removeprefix("--").replace("-", "_")
+        request[field] = value
+    return request
 
 
-def _options(words: list[str], kinds: dict[str, Callable[[str], object]]) -> tuple[dict[str, object], list[str]]:
-    """Remove `--name VALUE` and `--name=VALUE` from `words`; the rest stays in order."""
+def _parse_options(args: list[str], converters: dict[str, Callable[[str], object]]) -> tuple[dict[str, object], list[str]]:
+    """Split `args` into options (`--name VALUE` or `--name=VALUE`) and the other arguments, which stay in order."""
     options: dict[str, object] = {}
     rest: list[str] = []
-    left = iter(words)
-    for word in left:
-        name, equals, value = word.partition("=")
-        if name not in kinds:
-            rest.append(word)
+    remaining = iter(args)
+    for arg in remaining:
+        name, equals, value = arg.partition("=")
+        if name not in converters:
+            rest.append(arg)
             continue
         if not equals:
-            value = next(left, "")
-        options[name] = _read(name, value, kinds[name])
+            value = next(remaining, "")
+        options[name] = _parse_value(name, value, converters[name])
     return options, rest
 
 
-def _read(name: str, value: str, kind: Callable[[str], object]) -> object:
+def _parse_value(name: str, value: str, convert: Callable[[str], object]) -> object:
     try:
-        return kind(value)
+        return convert(value)
     except ValueError:
         raise _UsageError(f"{name} cannot be {value!r}") from None
 
 
-def _ids(text: str) -> list[int]:
+def _parse_ids(text: str) -> list[int]:
     return [int(part) for part in text.split(",")]

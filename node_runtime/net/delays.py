@@ -11,12 +11,12 @@ from node_runtime.clock import steady_ticks
 
 
 class DelayQueue:
-    """Calls `on_due` when there is something to take. Data that is due at the same tick keeps its order."""
+    """Holds data until its due time, then calls `on_due`. Data that is due at the same tick keeps its order."""
 
     def __init__(self, on_due: Callable[[], None]) -> None:
         self.size = 0  # bytes
         self._on_due = on_due
-        self._heap: list[tuple[int, int, bytes]] = []
+        self._heap: list[tuple[int, int, bytes]] = []  # (due tick, insertion order, data)
         self._order = itertools.count()
         self._timer: asyncio.TimerHandle | None = None
 
@@ -24,28 +24,28 @@ class DelayQueue:
         return len(self._heap)
 
     def put(self, due: int, data: bytes) -> None:
-        """Hold data back until this tick."""
+        """Hold data back until tick `due`."""
         is_next = not self._heap or due < self._heap[0][0]
         heapq.heappush(self._heap, (due, next(self._order), data))
         self.size += len(data)
         if is_next:
-            self._arm()
+            self._reset_timer()
 
     def take_due(self, now: int) -> Iterator[bytes]:
-        """Remove what is due, one piece at a time, so that the order holds if handling a piece takes further ones."""
+        """Yield the data that is due. Items are removed one by one, so that a nested call keeps the order."""
         while self._heap and self._heap[0][0] <= now:
-            data = heapq.heappop(self._heap)[2]
+            _, _, data = heapq.heappop(self._heap)
             self.size -= len(data)
             yield data
-        self._arm()
+        self._reset_timer()
 
     def clear(self) -> None:
         """Drop everything."""
         self._heap.clear()
         self.size = 0
-        self._arm()
+        self._reset_timer()
 
-    def _arm(self) -> None:
+    def _reset_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

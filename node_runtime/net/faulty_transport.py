@@ -1,4 +1,4 @@
-"""The transport of a node that allows faults: its links lose, repeat, delay and throttle frames as `LinkFaults` says."""
+"""The transport of a node that allows faults: its links drop, duplicate, delay and throttle frames as `LinkFaults` says."""
 
 from __future__ import annotations
 
@@ -18,43 +18,44 @@ MAX_DELAYED = 1024 * 1024  # bytes that a connection may hold back before it cou
 
 
 def transport_for(config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes) -> Transport:
-    """The plain transport, unless the node allows faults."""
+    """Create a `FaultyTransport` if the node allows faults, or else a plain `Transport`."""
     if config.faults_allowed:
         return FaultyTransport(config, events, faults, journal=journal)
     return Transport(config, events, journal=journal)
 
 
 class FaultyTransport(Transport):
-    """Disturbs what the node sends, and ignores the peers that it is cut off from."""
+    """Applies faults to what the node sends, and drops messages from peers that it is cut off from."""
 
     def __init__(self, config: NodeConfig, events: PeerEvents, faults: LinkFaults, *, journal: bytes) -> None:
         self._faults = faults
         self._events = events
         super().__init__(config, events, journal=journal)
-        self._port.on_message = self._deliver
+        self._server.on_message = self._deliver
 
     def _new_link(self, peer: NodeId, address: Address) -> PeerLink:
         return _FaultyLink(self._context, peer, address, self._faults)
 
     def _deliver(self, sender: NodeId, message: PeerMessage) -> None:
-        if not (self._faults.active and self._faults.deaf_to(sender, steady_ticks())):
+        is_cut = self._faults.active and self._faults.deaf_to(sender, steady_ticks())
+        if not is_cut:
             self._events.on_message(sender, message)
 
 
 class _FaultyLink(PeerLink):
-    """A link whose two connections share one bottleneck."""
+    """A link whose two connections share one rate limit."""
 
     def __init__(self, context: LinkContext, peer: NodeId, address: Address, faults: LinkFaults) -> None:
         super().__init__(context, peer, address)
         self.faults = faults
-        self.bottleneck = Bottleneck(faults, peer)
+        self.limiter = Bottleneck(faults, peer)
 
     def _new_connection(self, *, bulk: bool) -> Outbound:
         return _FaultyOutbound(self, bulk=bulk)
 
 
 class _FaultyOutbound(Outbound):
-    """A connection with a delay queue in front of its own queue, and a gate in front of its socket."""
+    """A connection with a delay queue in front of its own queue, and a rate limit in front of its socket."""
 
     _link: _FaultyLink
 
@@ -69,7 +70,8 @@ class _FaultyOutbound(Outbound):
             return
         now = steady_ticks()
         delays = link.faults.plan(link.peer, now)
-        link.dropped += not delays
+        if not delays:
+            link.dropped += 1
         for delay in delays:
             if delay == 0:
                 super().put(data)
@@ -90,8 +92,8 @@ class _FaultyOutbound(Outbound):
         self._delayed.clear()
         super().abort()
 
-    def _wrap(self, wire: asyncio.WriteTransport) -> asyncio.WriteTransport:
-        return RateGate(self._link.bottleneck, wire, self)
+    def _wrap(self, transport: asyncio.WriteTransport) -> asyncio.WriteTransport:
+        return RateGate(self._link.limiter, transport, self)
 
     def _send_due(self) -> None:
         for data in self._delayed.take_due(steady_ticks()):

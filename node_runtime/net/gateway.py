@@ -1,8 +1,7 @@
-"""The client port: all connections of clients, and what they share (rules 52 and 61).
+"""The client port: all client connections, and their shared limits on number, time and memory (invariants 52 and 61).
 
-`listener` lets them in, `client_connection` is one of them, `pacing` says whose requests are next, and a conversation
-(`native_protocol`, `text_protocol`) knows no socket. `readers` sends the file to those who read it.
-Here are the limits: number, time and memory.
+`listener` accepts connections, `client_connection` handles one of them, and `pacing` decides whose requests come next. The
+protocol handlers (`native_protocol`, `text_protocol`, `monitoring`) parse requests. `readers` serves reads of the file.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ import asyncio
 import ipaddress
 import itertools
 import secrets
+from operator import itemgetter
 
 from node_runtime.net.client_connection import ClientConnection
 from node_runtime.net.client_port import NodePort, Replies
@@ -27,52 +27,56 @@ __all__ = ["Gateway", "NodePort", "Replies"]
 
 MAX_CONNECTIONS = 4096
 HALF_LINE_S = 10.0
-_HURRIED_S = 1.0  # what half a line may take while the inboxes are over their budget
-_WATCH_S = 0.5
+_HURRIED_S = 1.0  # time allowed for completing a line while the inboxes are over their budget
+_PERIOD_S = 0.5  # the length of a period
 _BACKLOG = 512  # messages that connections with a backlog may have in the node's queue
-_MAX_CHURN = 16  # useless connections that ended in half a second; after more, new ones start in the limited queue
+_MAX_CHURN = 16  # useless connections per period; above this, new connections start out rate-limited
 
 
 class Gateway:
     """Listens on `config.client_address`. One event loop owns it; nothing here is thread-safe."""
 
-    def __init__(self, config: NodeConfig, port: NodePort, *, half_line_s: float = HALF_LINE_S) -> None:
-        self.port = port
+    def __init__(self, config: NodeConfig, backend: NodePort, *, half_line_s: float = HALF_LINE_S) -> None:
+        self.port = backend
         self.node = config.node
         self._tls = None if config.tls is None else server_context(config.tls, guests=True)
         self.token = None if config.token_file is None else read_token(config.token_file)
         if config.token_file is None:
-            self.readers = Readers(port, None, is_open=config.open_reads or _is_loopback(config.client_address.host))
+            is_open = config.open_reads or _is_loopback(config.client_address.host)
+            self.readers = Readers(backend, None, is_open=is_open)
         else:
-            self.readers = Readers(port, find_read_token(config.token_file), is_open=False)
+            self.readers = Readers(backend, find_read_token(config.token_file), is_open=False)
         self._half_line_s = half_line_s
         self._address = config.client_address
         self._accept_pacing = AcceptPacing(self._free_descriptor)
         self._listener: Listener | None = None
-        self._connections: dict[ClientConnection, None] = {}  # in the order in which they came
-        self._silent: list[tuple[int, ClientConnection]] = []  # since when; the longest silent one last
-        self.dirty: list[ClientConnection] = []  # those with replies wait for the next flush here
-        self.pacer = Pacer(self._room, lambda: self.period - self.light_period <= 1)
+        self._connections: dict[ClientConnection, None] = {}  # oldest first
+        self._eviction_candidates: list[
+            tuple[int, ClientConnection]
+        ] = []  # with their last active period; the longest idle is last
+        self.dirty: list[ClientConnection] = []  # connections with replies for the next flush
+        self.pacer = Pacer(self._backlog_room, lambda: self.period - self.light_period <= 1)
         self.period = 0  # half seconds since the start
-        self.light_period = -2  # when a connection without a backlog appended last
-        self._useless = self._churn = 0  # connections that ended without a message in this half second, and in the one before
-        self.deadlines: dict[ClientConnection, float] = {}  # of connections that owe the rest of a line, or their end
+        self.light_period = -2  # the last period in which a connection without a backlog appended a message
+        self._useless = 0  # connections that closed without sending a message, in this period
+        self._useless_before = 0  # the same, in the previous period
+        self.deadlines: dict[ClientConnection, float] = {}  # for completing a request, or for closing after a refusal
         self.inboxes = Inboxes()
-        self._watch: asyncio.TimerHandle | None = None
-        self._text_names = (f"t{config.node}-{secrets.token_hex(4)}-{number}" for number in itertools.count(1))
+        self._period_timer: asyncio.TimerHandle | None = None
+        self._text_sessions = (f"t{config.node}-{secrets.token_hex(4)}-{number}" for number in itertools.count(1))
 
     async def start(self) -> None:
-        """Listen.
+        """Start listening.
 
-        Raises: OSError (port taken, no such address).
+        Raises: OSError if the port is in use or the address does not exist.
         """
-        self._listener = await Listener.bind(self._address.host, self._address.port, self._accepted, self._accept_pacing)
-        self._watch = asyncio.get_running_loop().call_later(_WATCH_S, self._look)
+        self._listener = await Listener.bind(self._address.host, self._address.port, self._create_protocol, self._accept_pacing)
+        self._period_timer = asyncio.get_running_loop().call_later(_PERIOD_S, self._on_period)
 
     async def close(self) -> None:
-        """Stop listening, send what replies there are, and close every connection."""
-        if self._watch is not None:
-            self._watch.cancel()
+        """Stop listening, send the queued replies, and close every connection."""
+        if self._period_timer is not None:
+            self._period_timer.cancel()
         self.pacer.close()
         self.readers.close()
         if self._listener is not None:
@@ -84,17 +88,18 @@ class Gateway:
 
     @property
     def addresses(self) -> list[Address]:
-        """Where it listens; the port is the real one where the configured one was 0."""
+        """The addresses that it listens on, with the actual port if port 0 was configured."""
         return [] if self._listener is None else self._listener.addresses
 
     @property
     def connections(self) -> int:
-        """How many clients are connected."""
+        """The number of connected clients."""
         return len(self._connections)
 
     def flush(self) -> None:
-        """Send the replies that are queued, one write a connection, and go on with connections that wait for the node."""
-        dirty, self.dirty = self.dirty, []
+        """Send the queued replies, in one write per connection, and resume connections that were waiting for the node."""
+        dirty = self.dirty
+        self.dirty = []
         for connection in dirty:
             connection.write()
         if self.pacer.backlog:
@@ -102,97 +107,121 @@ class Gateway:
         if self.readers.idle:
             self.readers.notice_growth()
 
-    def turn_away(self, is_on: bool) -> None:
-        """Whether clients have to go on at another node, those that are connected too."""
-        if is_on and not self._accept_pacing.rejects_all:
+    def turn_away(self, enabled: bool) -> None:
+        """Start or stop rejecting all clients, including connected ones, so that they move to another node."""
+        if enabled and not self._accept_pacing.rejects_all:
             for connection in list(self._connections):
                 connection.abort()
-        self._accept_pacing.rejects_all = is_on
+        self._accept_pacing.rejects_all = enabled
 
     def has_churn(self) -> bool:
-        """Whether connections come and go quickly, and bring nothing."""
-        return max(self._churn, self._useless) > _MAX_CHURN
+        """Return whether many connections have recently closed without sending a message."""
+        return max(self._useless_before, self._useless) > _MAX_CHURN
 
     def text_name(self) -> str:
-        """A session name for a connection in the text protocol, new in every life of the node."""
-        return next(self._text_names)
+        """Return a session name for a connection that uses the text protocol. It is unique across restarts."""
+        return next(self._text_sessions)
 
-    # --- for the connections ---
+    # --- called by the connections ---
 
     def add(self, connection: ClientConnection) -> bool:
-        """Whether there is room for one more: the connection that has been silent for the longest time makes it."""
-        if len(self._connections) >= MAX_CONNECTIONS and not self._dismiss_one():
+        """Register a new connection, evicting the longest idle one if necessary. Return False if there is no room."""
+        if len(self._connections) >= MAX_CONNECTIONS and not self._evict_idle_connection():
             self.port.on_refused("client", "connections")
             return False
         self._connections[connection] = None
         return True
 
     def drop(self, connection: ClientConnection) -> None:
-        """The connection is gone."""
+        """Unregister a connection that has closed."""
         if connection in self._connections:
             del self._connections[connection]
-            self._useless += not connection.was_useful()
+            if not connection.was_useful():
+                self._useless += 1
         self.pacer.discard(connection)
         self.readers.discard(connection)
         self.deadlines.pop(connection, None)
 
     def expect(self, connection: ClientConnection, seconds: float | None = None) -> None:
-        """The rest of a line is due; or the client's end of a connection that was refused."""
-        loop = asyncio.get_running_loop()
-        self.deadlines[connection] = loop.time() + (self._half_line_s if seconds is None else seconds)
+        """Call `connection.on_deadline` after `seconds`; by default, after the time allowed for completing a request."""
+        if seconds is None:
+            seconds = self._half_line_s
+        self.deadlines[connection] = asyncio.get_running_loop().time() + seconds
 
     # --- limits ---
 
-    def _accepted(self) -> asyncio.BaseProtocol:
+    def _create_protocol(self) -> asyncio.BaseProtocol:
         connection = ClientConnection(self)
         if self._tls is not None or self.token is not None:
-            self.expect(connection)  # to finish the handshake and show the token
+            self.expect(connection)  # for finishing the handshake and presenting the token
         if self._tls is None:
             return connection
         return Secured(connection, self._tls, connection.fail, is_server=True)
 
-    def _room(self) -> int:
-        """How many messages the node takes from connections with a backlog."""
-        return _BACKLOG - self.port.waiting() if self.port.can_take(more=True) else 0
+    def _backlog_room(self) -> int:
+        """Return how many messages the node can take from connections with a backlog."""
+        if not self.port.can_take(more=True):
+            return 0
+        return _BACKLOG - self.port.waiting()
 
     def _free_descriptor(self) -> bool:
-        if self._dismiss_one():
+        if self._evict_idle_connection():
             return True
         self.port.on_refused("client", "descriptors")
         return False
 
-    def _dismiss_one(self) -> bool:
-        """Close the connection that has been silent for the longest time; False if all wait for answers."""
-        for is_new in (False, True):
-            if is_new:
-                silent = [(connection.seen, connection) for connection in self._connections if connection.is_silent()]
-                self._silent = sorted(silent, key=_since)
-                self._silent.reverse()
-            while self._silent:
-                since, connection = self._silent.pop()
-                if connection.seen == since and connection in self._connections and connection.is_silent():
-                    del self._connections[connection]
-                    self.port.on_refused("client", "idle")
-                    connection.dismiss()
-                    return True
+    def _evict_idle_connection(self) -> bool:
+        """Close the connection that has been idle the longest. Return False if all are waiting for replies."""
+        if self._evict_candidate():
+            return True
+        # Sorting all connections is expensive, so the list is rebuilt only when it is used up.
+        self._eviction_candidates = [
+            (connection.seen, connection) for connection in self._connections if connection.is_silent()
+        ]
+        self._eviction_candidates.sort(key=itemgetter(0))
+        self._eviction_candidates.reverse()
+        return self._evict_candidate()
+
+    def _evict_candidate(self) -> bool:
+        """Close the next candidate that is still idle. Return False if there is none."""
+        while self._eviction_candidates:
+            last_active, connection = self._eviction_candidates.pop()
+            if connection.seen == last_active and connection in self._connections and connection.is_silent():
+                del self._connections[connection]
+                self.port.on_refused("client", "idle")
+                connection.dismiss()
+                return True
         return False
 
-    def _look(self) -> None:
-        """Deadlines and memory are looked at once in a while."""
+    def _on_period(self) -> None:
+        """Start a new period, and enforce the deadlines and the budget for unread replies."""
         self.period += 1
-        self._churn, self._useless = self._useless, 0
+        self._useless_before = self._useless
+        self._useless = 0
         loop = asyncio.get_running_loop()
-        now = loop.time()
-        inboxes = self.inboxes
-        hurried = now + max(0.0, self._half_line_s - _HURRIED_S) if inboxes.is_over_budget else now
-        for connection in [one for one, due in self.deadlines.items() if due <= (now if one in inboxes.waiting else hurried)]:
+        for connection in self._find_overdue(loop.time()):
             del self.deadlines[connection]
             connection.overdue()
-        self._cut_off_slow_readers()
-        self._watch = loop.call_later(_WATCH_S, self._look)
+        self._disconnect_slow_clients()
+        self._period_timer = loop.call_later(_PERIOD_S, self._on_period)
 
-    def _cut_off_slow_readers(self) -> None:
-        """Together, clients may leave only so much unread."""
+    def _find_overdue(self, now: float) -> list[ClientConnection]:
+        """Return the connections whose deadline has passed.
+
+        While the inboxes are over their budget, deadlines come earlier, except for connections that the node is not reading.
+        """
+        early_cutoff = now
+        if self.inboxes.is_over_budget:
+            early_cutoff += max(0.0, self._half_line_s - _HURRIED_S)
+        overdue = []
+        for connection, deadline in self.deadlines.items():
+            cutoff = now if connection in self.inboxes.waiting else early_cutoff
+            if deadline <= cutoff:
+                overdue.append(connection)
+        return overdue
+
+    def _disconnect_slow_clients(self) -> None:
+        """Disconnect the clients with the most unread replies until the total is within the budget."""
         unread = {connection: size for connection in self._connections if (size := connection.unread())}
         total = sum(unread.values())
         for connection in sorted(unread, key=unread.__getitem__, reverse=True):
@@ -207,7 +236,3 @@ def _is_loopback(host: str) -> bool:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
-
-
-def _since(silent: tuple[int, ClientConnection]) -> int:
-    return silent[0]

@@ -1,7 +1,7 @@
-"""The memory that the unfinished requests of all clients share.
+"""The memory budget that the unprocessed input of all clients shares.
 
-While it is used up, less is read at a time, and who has sent half a request waits with the other half, all but one: so every
-request is finished some time, or given up when it takes too long.
+While the budget is exceeded, reads are smaller, and only one client with an incomplete request is read at a time. So every
+request is eventually either completed or timed out.
 """
 
 from __future__ import annotations
@@ -11,50 +11,54 @@ from typing import Protocol
 
 from node_runtime.protocol.budget import INBOXES
 
-_READ = 64 * 1024
-_SMALL_READ = 4 * 1024  # while the memory is used up
+_READ_SIZE = 64 * 1024
+_SMALL_READ_SIZE = 4 * 1024  # while the budget is exceeded
 
 
 class InboxOwner(Protocol):
     """A connection with an inbox."""
 
     def go_on(self) -> None:
-        """Read the other half."""
+        """Resume reading an incomplete request."""
 
 
 class Inboxes:
-    """`buffer` is where the next read goes."""
+    """Tracks the total size of all inboxes. `buffer` receives the next read of any connection."""
 
     def __init__(self) -> None:
         self.held = 0  # bytes
-        self.waiting: dict[InboxOwner, None] = {}  # with half a request, in the order in which they came
-        self._first: InboxOwner | None = None  # the one that does not have to wait
-        self._whole = memoryview(bytearray(_READ))  # shared: it is emptied before the loop reads again
-        self.buffer = self._whole
+        self.waiting: dict[InboxOwner, None] = {}  # clients with an incomplete request, oldest first
+        self._exempt: InboxOwner | None = None  # the one client that is read despite the budget
+        self._full_buffer = memoryview(bytearray(_READ_SIZE))  # shared: it is emptied before the loop reads again
+        self.buffer = self._full_buffer
 
     @property
     def is_over_budget(self) -> bool:
-        """Whether the memory is used up."""
+        """Whether the inboxes hold more than their budget."""
         return self.held > INBOXES
 
-    def change(self, client: InboxOwner, size: int, before: int) -> None:
-        """A client's inbox, which had `before` bytes, has `size`."""
-        self.held += size - before
-        self.buffer = self._whole[:_SMALL_READ] if self.is_over_budget else self._whole
+    def change(self, client: InboxOwner, size: int, size_before: int) -> None:
+        """Record the new size of a client's inbox, and resume the next waiting client if possible."""
+        self.held += size - size_before
+        if self.is_over_budget:
+            self.buffer = self._full_buffer[:_SMALL_READ_SIZE]
+        else:
+            self.buffer = self._full_buffer
         if not size:
             self.waiting.pop(client, None)
-            self._first = None if client is self._first else self._first
-        if self.waiting and (self._first is None or self.held < INBOXES // 2):
-            self._first = next(iter(self.waiting))
-            del self.waiting[self._first]
-            asyncio.get_running_loop().call_soon(self._first.go_on)
+            if client is self._exempt:
+                self._exempt = None
+        if self.waiting and (self._exempt is None or self.held < INBOXES // 2):
+            self._exempt = next(iter(self.waiting))
+            del self.waiting[self._exempt]
+            asyncio.get_running_loop().call_soon(self._exempt.go_on)
 
     def has_to_wait(self, client: InboxOwner) -> bool:
-        """Whether a client with half a request has to wait with the other half; then it is told to go on."""
-        if not self.is_over_budget or client is self._first:
+        """Return whether a client with an incomplete request must pause. If so, queue it for `resume_input`."""
+        if not self.is_over_budget or client is self._exempt:
             return False
-        if self._first is None:
-            self._first = client
+        if self._exempt is None:
+            self._exempt = client
             return False
         self.waiting[client] = None
         return True

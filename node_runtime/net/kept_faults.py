@@ -1,6 +1,6 @@
-"""Faults outlast a restart of their node: they are kept beside its journal, as the requests that make them again.
+"""Stores a node's active faults next to its journal, as the requests that recreate them, so that they survive a restart.
 
-They belong to a machine and its clock: a container that was made anew has another name, and begins without them.
+Stored faults are tied to one machine and its clock. A recreated container has a new host name, so it starts without them.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ Requests = Sequence[dict[str, Any]]
 
 
 def keep(path: str, requests: Requests, now: int) -> None:
-    """Keep these faults in place of others; `now` is in ticks of the machine's monotonic clock."""
-    with contextlib.suppress(OSError):  # without room for them, they last as long as the process
+    """Replace the stored faults with these. `now` is in ticks of the machine's monotonic clock."""
+    with contextlib.suppress(OSError):  # if the disk is full, they last only as long as the process
         if not requests:
             os.unlink(path)
             return
@@ -28,25 +28,31 @@ def keep(path: str, requests: Requests, now: int) -> None:
 
 
 def kept(path: str, now: int) -> Requests:
-    """The faults whose time is not over."""
+    """Return the stored faults that have not expired, each with its remaining time."""
     try:
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
         if stored["machine"] != socket.gethostname():
             return []
-        passed = max(0, now - stored["at"]) / 1000  # another boot's clock says nothing
-        timed = [{**request, "for_ms": request["for_ms"] - passed} for request in stored["faults"] if "for_ms" in request]
-        return [request for request in stored["faults"] if "for_ms" not in request] + [
-            request for request in timed if request["for_ms"] >= 1
-        ]
+        elapsed_ms = max(0, now - stored["at"]) / 1000  # the monotonic clock starts over after a reboot
+        permanent = []
+        timed = []
+        for request in stored["faults"]:
+            if "for_ms" not in request:
+                permanent.append(request)
+                continue
+            left_ms = request["for_ms"] - elapsed_ms
+            if left_ms >= 1:
+                timed.append({**request, "for_ms": left_ms})
+        return permanent + timed
     except (OSError, ValueError, TypeError, KeyError):
         return []
 
 
 def forget(path: str, kinds: Collection[str] = ()) -> None:
-    """Heal the faults of a node that is not running: all, or those of some kinds."""
+    """Remove the stored faults of a node that is not running: those of the given kinds, or all if none are given."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
-        rest = [request for request in stored["faults"] if kinds and request["kind"] not in kinds]
-        keep(path, rest, stored["at"])
+        remaining = [request for request in stored["faults"] if kinds and request["kind"] not in kinds]
+        keep(path, remaining, stored["at"])

@@ -1,4 +1,4 @@
-"""Looks up host names without holding anything up."""
+"""Resolves host names without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from functools import partial
 
 
 async def resolve(host: str, port: int) -> list[str]:
-    """Resolve a host name.
+    """Return the IP addresses of a host.
 
-    A name is looked up in a thread that nobody waits for: a name server that hangs holds up neither others' use of the
-    loop's pool nor the end of the process.
+    The lookup runs in a daemon thread, so a name server that hangs blocks neither the loop's thread pool nor the process's
+    exit.
 
-    Raises: OSError, UnicodeError (a name that cannot be one).
+    Raises: OSError, or UnicodeError for a malformed name.
     """
     if _is_address(host):
         return [host]
@@ -26,9 +26,9 @@ async def resolve(host: str, port: int) -> list[str]:
     def look_up() -> None:
         try:
             answers = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            report = partial(_settle, addresses, [str(sockaddr[0]) for *_, sockaddr in answers], None)
+            report = partial(_complete_lookup, addresses, [str(sockaddr[0]) for *_, sockaddr in answers], None)
         except (OSError, UnicodeError) as error:
-            report = partial(_settle, addresses, [], error)
+            report = partial(_complete_lookup, addresses, [], error)
         with contextlib.suppress(RuntimeError):  # the loop has ended, and nobody waits for the answer
             loop.call_soon_threadsafe(report)
 
@@ -39,7 +39,7 @@ async def resolve(host: str, port: int) -> list[str]:
     return await addresses
 
 
-def _settle(lookup: asyncio.Future[list[str]], addresses: list[str], error: Exception | None) -> None:
+def _complete_lookup(lookup: asyncio.Future[list[str]], addresses: list[str], error: Exception | None) -> None:
     if lookup.cancelled():
         return
     if error is not None:

@@ -1,6 +1,6 @@
-"""One conversation in the native protocol: requests in, messages to the node, replies in the order of a session.
+"""The handler for the JSON Lines protocol: it parses requests, submits messages to the node, and orders the replies.
 
-It knows no socket: `feed` takes bytes, `Sink` takes the answers.
+It does no I/O: `feed` takes the bytes, and a `ReplySink` takes the replies.
 """
 
 from __future__ import annotations
@@ -31,29 +31,27 @@ from node_runtime.protocol.client_lines import (
 from node_runtime.protocol.messages import Message, NodeId, Row
 
 _SUBMIT_AT = 1024  # messages after which the node is asked whether it can take more
-_OLD_AS_ONE = 64  # repeated messages of a batch that cost as much as a request
-_MAX_HELD = 1024  # errors that wait for earlier answers
+_DUPLICATES_PER_REQUEST = 64  # this many duplicates in a batch count as one request of overhead
+_MAX_HELD = 1024  # errors that may wait for earlier replies
 _end_of = itemgetter(1)
 
 
 class SessionReplies:
-    """Puts the replies of one session in seq order, and joins the acks of a batch.
-
-    `awaiting` holds ranges of numbers whose answer is to come, ascending and apart from each other. An error waits in `held`,
-    a heap, until all lower numbers are answered.
-    """
+    """Puts the replies of one session in seq order, and merges the acks of a batch."""
 
     __slots__ = ("awaiting", "batches", "errors", "held", "session")
 
     def __init__(self, session: str) -> None:
         self.session = session
+        # The unanswered numbers as [first, last] ranges, ascending and not adjacent. For speed, they are plain lists.
         self.awaiting: list[list[int]] = []
-        self.batches: deque[tuple[int, int]] = deque()
+        self.batches: deque[tuple[int, int]] = deque()  # (first, last) of each batch request
+        # A heap of (seq, error number, line). An error waits here until all lower numbers are answered.
         self.held: list[tuple[int, int, str]] = []
-        self.errors = 0  # so far: those of one number leave in the order in which they came
+        self.errors = 0  # numbers the errors, so that those with the same seq stay in order
 
     def submitted(self, append: Append) -> None:
-        """The messages of `append` go to the node."""
+        """Record that the messages of `append` are waiting for the node."""
         awaiting = self.awaiting
         if append.is_batch:
             self.batches.append((append.first, append.last))
@@ -65,10 +63,10 @@ class SessionReplies:
             self._insert(append.first, append.last)
 
     def committed(self, rows: list[Row], *, again: bool = False) -> list[str]:
-        """The lines for `rows`, then the errors that waited for them."""
+        """Return the ack lines for `rows`, followed by the errors that were waiting for them."""
         last = rows[-1][0]
         if self.batches:
-            lines = self._joined(rows, again=again)
+            lines = self._merge_acks(rows, again=again)
         else:
             session = self.session
             lines = [ack_line(session, row, again=again) for row in rows]
@@ -80,119 +78,142 @@ class SessionReplies:
             del awaiting[:answered]
         if awaiting and awaiting[0][0] <= last:
             awaiting[0][0] = last + 1
-        return lines + self._released() if self.held else lines
+        if self.held:
+            lines += self._release_errors()
+        return lines
 
     def failed(self, seq: int, line: str, *, submitted: bool) -> list[str]:
-        """The line of an error, or nothing as long as it has to wait."""
+        """Queue an error line. Return the error lines that no longer have to wait."""
         if submitted:
-            self._answered(seq)
+            self._mark_answered(seq)
         self.errors += 1
         heappush(self.held, (seq, self.errors, line))
-        return self._released()
+        return self._release_errors()
 
     def _insert(self, first: int, last: int) -> None:
-        """Add a range somewhere in the middle, and join it with those that it touches."""
+        """Insert a range in order, and merge it with the ranges that it overlaps or touches."""
         awaiting = self.awaiting
         start = stop = bisect_left(awaiting, first - 1, key=_end_of)
         while stop < len(awaiting) and awaiting[stop][0] <= last + 1:
-            first, last = min(first, awaiting[stop][0]), max(last, awaiting[stop][1])
+            first = min(first, awaiting[stop][0])
+            last = max(last, awaiting[stop][1])
             stop += 1
         awaiting[start:stop] = [[first, last]]
 
-    def _answered(self, seq: int) -> None:
+    def _mark_answered(self, seq: int) -> None:
+        """Remove one number from `awaiting`, splitting its range if necessary."""
         awaiting = self.awaiting
-        at = bisect_left(awaiting, seq, key=_end_of)
-        if at < len(awaiting) and awaiting[at][0] <= seq:
-            first, last = awaiting[at]
-            awaiting[at : at + 1] = [[a, b] for a, b in ((first, seq - 1), (seq + 1, last)) if a <= b]
+        index = bisect_left(awaiting, seq, key=_end_of)
+        if index == len(awaiting) or seq < awaiting[index][0]:
+            return
+        first, last = awaiting[index]
+        remaining = []
+        if first < seq:
+            remaining.append([first, seq - 1])
+        if seq < last:
+            remaining.append([seq + 1, last])
+        awaiting[index : index + 1] = remaining
 
-    def _released(self) -> list[str]:
+    def _release_errors(self) -> list[str]:
+        """Remove and return the held errors that have no unanswered number before them."""
         ready: list[str] = []
-        while self.held and not (self.awaiting and self.awaiting[0][0] <= self.held[0][0]):
-            ready.append(heappop(self.held)[2])
+        while self.held:
+            seq, _, line = self.held[0]
+            if self.awaiting and self.awaiting[0][0] <= seq:
+                break
+            heappop(self.held)
+            ready.append(line)
         return ready
 
-    def _joined(self, rows: list[Row], *, again: bool) -> list[str]:
-        """One line for neighbouring rows of one batch and one round. Rows have consecutive numbers."""
+    def _merge_acks(self, rows: list[Row], *, again: bool) -> list[str]:
+        """Return the ack lines for consecutive rows. Rows of the same batch and the same round share one line."""
         lines: list[str] = []
         batches = self.batches
-        at = 0
-        while at < len(rows):
-            seq, index, _ = rows[at]
+        start = 0
+        while start < len(rows):
+            seq, round_index, _ = rows[start]
             while batches and batches[0][1] < seq:
                 batches.popleft()
-            if not batches or seq < batches[0][0]:
-                lines.append(ack_line(self.session, rows[at], again=again))
-                at += 1
+            if not batches or seq < batches[0][0]:  # not part of a batch
+                lines.append(ack_line(self.session, rows[start], again=again))
+                start += 1
                 continue
-            stop = min(len(rows), at + batches[0][1] - seq + 1)
-            if rows[stop - 1][1] != index:
-                stop = next(other for other in range(at, stop) if rows[other][1] != index)
+            left_in_batch = batches[0][1] - seq + 1
+            stop = min(len(rows), start + left_in_batch)
+            if rows[stop - 1][1] != round_index:  # the batch continues in a later round
+                stop = start + 1
+                while rows[stop][1] == round_index:
+                    stop += 1
             lines.append(ack_line(self.session, rows[stop - 1], seq, again=again))
-            at = stop
-        while batches and batches[0][1] <= rows[-1][0]:
+            start = stop
+        last_seq = rows[-1][0]
+        while batches and batches[0][1] <= last_seq:
             batches.popleft()
         return lines
 
 
 class NativeTalk:
-    """See `Talk`."""
+    """The `ProtocolHandler` for JSON Lines."""
 
-    def __init__(self, node: NodeId, port: NodePort, sink: Sink, token: str | None = None) -> None:
+    def __init__(self, node: NodeId, backend: NodePort, sink: Sink, token: str | None = None) -> None:
         self._token = token
         self.is_let_in = token is None
-        self._may_write = token is None  # the read token lets a client in, but only to read
+        self._may_write = token is None  # the read token authenticates a client, but only for reading
         self._node = node
-        self._port = port
+        self._backend = backend
         self._sink = sink
-        self.added = self.overhead = 0
+        self.added = 0
+        self.overhead = 0
         self._sessions: dict[str, SessionReplies] = {}
-        self._single: Message | None = None  # the only message that waits, if `take_single` took it
-        self._messages: list[Message] = []
-        self._asked = 0  # `hello` requests without an answer
-        self._has_room = True  # on the node
+        self._single: Message | None = None  # the one outstanding message of the fast path
+        self._unsubmitted: list[Message] = []  # parsed, but not submitted yet
+        self._pending_hellos = 0  # unanswered `hello` requests
+        self._has_room = True  # in the node's queue
         self.rest = Rest.HALF
 
     def take_single(self, data: bytes) -> bool:
-        """The short way for a client that sends one message and waits for it; False if `data` has to be fed instead.
+        """Submit `data` if it is exactly one message and nothing is outstanding. Return False if it needs `feed` instead.
 
-        With nothing else to answer, there is no order of replies to keep.
+        This is the fast path for a client that sends one message at a time: there is no order of replies to track.
         """
-        if self._single is not None or self._sessions or not self._may_write or not self._port.can_take():
+        if self._single is not None or self._sessions or not self._may_write or not self._backend.can_take():
             return False
-        message = self._single = read_single(data, self._node)
+        message = read_single(data, self._node)
         if message is None:
             return False
-        self._port.submit([message], self)
+        self._single = message
+        self._backend.submit([message], self)
         return True
 
     def feed(self, data: bytes, most: int = SLICE) -> bytes:
-        """Work on the first whole lines."""
+        """Process up to `limit` complete lines. Return the remaining bytes."""
         self._track_single()
-        *lines, rest = data.split(b"\n", most)
-        left = self._lines(lines) if lines else 0
-        if left is None:
+        *lines, remainder = data.split(b"\n", most)
+        unprocessed = self._process_lines(lines) if lines else 0
+        if unprocessed is None:
             return b""
-        if left:
-            rest = b"\n".join([*lines[-left:], rest])
-        self.rest = Rest.WHOLE if left or b"\n" in rest else Rest.HALF
-        if self.rest is Rest.HALF and len(rest) > MAX_LINE:
+        if unprocessed:
+            remainder = b"\n".join([*lines[-unprocessed:], remainder])
+        self.rest = Rest.WHOLE if unprocessed or b"\n" in remainder else Rest.HALF
+        if self.rest is Rest.HALF and len(remainder) > MAX_LINE:
             self._refuse(garbage(f"a line is longer than {MAX_LINE} bytes", "too_long"))
             return b""
-        return rest
+        return remainder
 
     def end(self, data: bytes) -> bytes:
-        """The last line may lack its newline."""
+        """Process a last line that has no newline."""
         return self.feed(data + b"\n") if data.strip() else b""
 
     def is_waiting(self) -> bool:
-        """See `Talk`."""
-        return self._asked > 0 or self._single is not None or any(replies.awaiting for replies in self._sessions.values())
+        """See `ProtocolHandler`."""
+        if self._pending_hellos > 0 or self._single is not None:
+            return True
+        return any(replies.awaiting for replies in self._sessions.values())
 
     def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
         """See `Replies`."""
         if again:
-            self.overhead += 1 + len(rows) // _OLD_AS_ONE
+            self.overhead += 1 + len(rows) // _DUPLICATES_PER_REQUEST
         else:
             self.added += len(rows)
         single = self._single
@@ -206,7 +227,7 @@ class NativeTalk:
             return
         for line in replies.committed(rows, again=again):
             self._sink.reply(line)
-        self._forget(replies)
+        self._forget_if_done(replies)
 
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
         """See `Replies`."""
@@ -216,29 +237,31 @@ class NativeTalk:
         replies = self._sessions.get(session) or SessionReplies(session)
         for ready in replies.failed(seq, line, submitted=True):
             self._sink.reply(ready)
-        self._forget(replies)
+        self._forget_if_done(replies)
 
     def _track_single(self) -> None:
-        """Leave the short way: from now on, its message is answered like any other."""
-        message, self._single = self._single, None
+        """Leave the fast path: track its outstanding message like any other."""
+        message = self._single
         if message is not None:
-            replies = self._sessions[message.session] = SessionReplies(message.session)
+            self._single = None
+            replies = SessionReplies(message.session)
+            self._sessions[message.session] = replies
             replies.submitted(Append(message.session, message.seq, message.seq, is_batch=False))
 
-    def _forget(self, replies: SessionReplies) -> None:
-        """Sessions with nothing to come take no memory."""
+    def _forget_if_done(self, replies: SessionReplies) -> None:
+        """Drop the state of a session that has no outstanding replies, to bound memory."""
         if not replies.awaiting and not replies.held:
             self._sessions.pop(replies.session, None)
 
-    def _lines(self, lines: list[bytes]) -> int | None:
-        """Work on lines; returns for how many of them the node has no room, or None after garbage."""
-        self._has_room = self._port.can_take(more=bool(self._sessions))
+    def _process_lines(self, lines: list[bytes]) -> int | None:
+        """Process lines. Return how many are left because the node has no room, or None if the client was refused."""
+        self._has_room = self._backend.can_take(more=bool(self._sessions))
         for number, line in enumerate(lines):
             if not line or line.isspace():
                 self.overhead += 1
                 continue
             try:
-                if not self._line(line):
+                if not self._process_line(line):
                     self._submit()
                     return len(lines) - number
             except ClientProtocolError as error:
@@ -246,15 +269,15 @@ class NativeTalk:
                     self._submit()
                     self._refuse(error)
                     return None
-                self._error(error)
-            if len(self._messages) >= _SUBMIT_AT:
+                self._reply_error(error)
+            if len(self._unsubmitted) >= _SUBMIT_AT:
                 self._submit()
-                self._has_room = self._port.can_take(more=True)
+                self._has_room = self._backend.can_take(more=True)
         self._submit()
         return 0
 
-    def _line(self, data: bytes) -> bool:
-        """Work on one line; False if it has to wait for room."""
+    def _process_line(self, data: bytes) -> bool:
+        """Process one line. Return False if it has to wait for room in the node's queue."""
         if len(data) > MAX_LINE:
             raise garbage(f"a line is longer than {MAX_LINE} bytes", "too_long")
         line = data.decode("utf-8", "surrogateescape")
@@ -266,62 +289,63 @@ class NativeTalk:
             self.is_let_in = True
             return True
         if self._token is not None and not self._may_write:
-            self._let_in(request, self._token)
+            self._authenticate(request, self._token)
         if operation == "append":
             if not self._has_room:
                 return False
-            self._append(request)
+            self._handle_append(request)
         elif operation == "hello":
             self.overhead += 1
-            self._hello(read_session(request), request.get("cluster"))
+            self._handle_hello(read_session(request), request.get("cluster"))
         elif operation == "status":
             self.overhead += 1
-            self._sink.reply(self._port.status_line())
+            self._sink.reply(self._backend.status_line())
         else:
             raise ClientProtocolError("bad_request", "op: must be append, hello, read or status")
         return True
 
-    def _let_in(self, request: dict[str, Any], token: str) -> None:
-        """Check the token, which the first request has to show.
+    def _authenticate(self, request: dict[str, Any], token: str) -> None:
+        """Check the token, which the first request must contain.
 
         Raises: ClientProtocolError.
         """
-        shown = request.get("token")
-        if not isinstance(shown, str):
-            why = 'this node lets nobody in without a token: begin with {"op":"hello","session":…,"token":…}'
+        presented = request.get("token")
+        if not isinstance(presented, str):
+            why = 'this node requires a token: begin with {"op":"hello","session":…,"token":…}'
             raise ClientProtocolError("no_token", f"{why}; `votesync access` has it", close=True)
-        if not hmac.compare_digest(shown.encode(errors="replace"), token.encode()):
+        if not hmac.compare_digest(presented.encode(errors="replace"), token.encode()):
             raise ClientProtocolError(
                 "wrong_token", "this is not the token of this cluster; `votesync access` has it", close=True
             )
         self.is_let_in = True
         self._may_write = True
 
-    def _append(self, request: dict[str, Any]) -> None:
+    def _handle_append(self, request: dict[str, Any]) -> None:
         try:
-            append = read_append(request, self._node, self._messages)
+            append = read_append(request, self._node, self._unsubmitted)
         except ClientProtocolError as error:
-            self._error(error, request.get("session"))
+            self._reply_error(error, request.get("session"))
             return
         replies = self._sessions.get(append.session)
         if replies is None:
-            replies = self._sessions[append.session] = SessionReplies(append.session)
+            replies = SessionReplies(append.session)
+            self._sessions[append.session] = replies
         replies.submitted(append)
 
-    def _hello(self, session: str, cluster: object) -> None:
-        """Ask the node where a session stands; the answer comes when a majority has confirmed it.
+    def _handle_hello(self, session: str, cluster: object) -> None:
+        """Ask the node for a session's last number. The reply is sent once a majority has confirmed it.
 
-        Raises: ClientProtocolError where the client means another cluster, whose node had this address before.
+        Raises: ClientProtocolError if the client expects another cluster.
         """
-        check_cluster(self._port, cluster)
-        self._asked += 1
-        self._port.ask_last_seq(session, partial(self._answer_hello, session))
+        check_cluster(self._backend, cluster)
+        self._pending_hellos += 1
+        self._backend.ask_last_seq(session, partial(self._answer_hello, session))
 
     def _answer_hello(self, session: str, last: int | None) -> None:
-        self._asked -= 1
+        self._pending_hellos -= 1
         if last is not None:
             self._sink.reply(ok_line({"session": session, "last_seq": last}))
-        elif outage := self._port.outage():
+        elif outage := self._backend.outage():
             self._sink.reply(
                 error_line("unavailable", f"{outage}; try again, or use another node", session=session, retry=True)
             )
@@ -330,13 +354,14 @@ class NativeTalk:
             self._sink.reply(error_line("no_quorum", why, session=session, retry=True))
 
     def _submit(self) -> None:
-        if self._messages:
-            messages, self._messages = self._messages, []
-            self._port.submit(messages, self)
+        if self._unsubmitted:
+            messages = self._unsubmitted
+            self._unsubmitted = []
+            self._backend.submit(messages, self)
 
-    def _error(self, error: ClientProtocolError, session: object = None) -> None:
+    def _reply_error(self, error: ClientProtocolError, session: object = None) -> None:
         self.overhead += 1
-        self._port.on_refused("client", error.code)
+        self._backend.on_refused("client", error.code)
         replies = self._sessions.get(session) if isinstance(session, str) else None
         name = replies.session if replies is not None else None
         line = error_line(error.code, str(error), session=name, seq=error.seq, retry=error.retry)
@@ -350,5 +375,5 @@ class NativeTalk:
 
     def _refuse(self, error: ClientProtocolError) -> None:
         self.overhead += 2  # the request, and the connection that ends with it
-        self._port.on_refused("client", error.code)
+        self._backend.on_refused("client", error.code)
         self._sink.refuse(error_line(error.code, str(error), retry=error.retry))

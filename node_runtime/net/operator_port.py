@@ -1,7 +1,7 @@
-"""The operator's port of a supervisor: one request after the other, each a JSON line, with bytes after it where it says so.
+"""The supervisor's port for the operator. Each request is a JSON line, optionally followed by a binary body.
 
-`{"op":…,"body":5}` and five bytes; the reply has the same form. On an address that other machines can reach it speaks TLS only,
-and only to who shows an operator's certificate of this cluster.
+For example, `{"op":…,"body":5}` is followed by five bytes. Replies have the same form. On an address that other machines can
+reach, the port requires TLS and an operator certificate of this cluster.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ MAX_BODY = 64 * 1024 * 1024
 MAX_CONNECTIONS = 64
 HANDSHAKE_SECONDS = 5.0
 IDLE_SECONDS = 60.0
-_PAUSE = 0.1
+_ACCEPT_PAUSE_S = 0.1
 
 Reply = tuple[dict[str, object], bytes]
 Answer = Callable[[dict[str, object], bytes], Reply]
 
 
 class OperatorPort:
-    """Has `answer` reply to each request, in a thread a connection. It holds the port at once, and accepts after `open`.
+    """Calls `answer` for each request, in one thread per connection. It binds the port immediately, and accepts after `open`.
 
-    Raises: ConfigError where it would speak plainly to other machines, OSError where the port is taken.
+    Raises: ConfigError if other machines could reach it without TLS, OSError if the port is in use.
     """
 
     def __init__(self, address: Address, cluster: str, files: TlsFiles | None, answer: Answer) -> None:
@@ -43,14 +43,14 @@ class OperatorPort:
         self._cluster = cluster
         self._context = tls.server_context(files) if files is not None else None
         self._answer = answer
-        self._room = threading.BoundedSemaphore(MAX_CONNECTIONS)
-        self._strangers: dict[socket.socket, None] = {}  # those that have not finished their handshake, oldest first
+        self._slots = threading.BoundedSemaphore(MAX_CONNECTIONS)
+        self._handshaking: dict[socket.socket, None] = {}  # connections that have not finished their handshake, oldest first
         self._listener = socket.socket()
         self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self._listener.bind((address.host, address.port))
 
     def open(self) -> None:
-        """Begin to accept connections."""
+        """Start accepting connections."""
         self._listener.listen(MAX_CONNECTIONS)
         threading.Thread(target=self._accept, name="operator port", daemon=True).start()
 
@@ -58,59 +58,64 @@ class OperatorPort:
         while True:
             try:
                 connection, _ = self._listener.accept()
-            except OSError:  # it has hung up, or the system lacks descriptors or memory for a moment
-                time.sleep(_PAUSE)
+            except OSError:  # the client is gone, or the system is temporarily out of descriptors or memory
+                time.sleep(_ACCEPT_PAUSE_S)
                 continue
-            if not (self._room.acquire(blocking=False) or self._make_room()):
+            if not (self._slots.acquire(blocking=False) or self._free_slot()):
                 connection.close()
                 continue
             try:
                 threading.Thread(target=self._serve, args=[connection], name="operator", daemon=True).start()
-            except RuntimeError:  # nor can it have another thread
-                self._room.release()
+            except RuntimeError:  # the system cannot start another thread
+                self._slots.release()
                 connection.close()
 
-    def _make_room(self) -> bool:
-        """Give the place of a stranger to somebody else: strangers cannot keep the operator out."""
-        for stranger in list(self._strangers)[:1]:
-            with contextlib.suppress(OSError):  # it has just gone
-                socket.socket.shutdown(stranger, socket.SHUT_RDWR)  # SSLSocket's own would confuse the thread that uses it
-        return self._room.acquire(timeout=1.0)
+    def _free_slot(self) -> bool:
+        """Close the oldest unauthenticated connection, so that those cannot lock the operator out. Return True if a slot is
+        free.
+        """
+        for oldest in list(self._handshaking)[:1]:
+            with contextlib.suppress(OSError):  # it has just closed
+                socket.socket.shutdown(oldest, socket.SHUT_RDWR)  # SSLSocket's own would confuse the thread that uses it
+        return self._slots.acquire(timeout=1.0)
 
     def _serve(self, connection: socket.socket) -> None:
         try:
-            with contextlib.suppress(OSError, ValueError, NodeError), connection:  # whoever it was has to come again
+            with contextlib.suppress(OSError, ValueError, NodeError), connection:  # on any error, the client has to reconnect
                 connection.settimeout(HANDSHAKE_SECONDS)
-                with self._admitted(connection) as link, link.makefile("rb") as stream:
-                    link.settimeout(IDLE_SECONDS)
+                with self._authenticate(connection) as sock, sock.makefile("rb") as stream:
+                    sock.settimeout(IDLE_SECONDS)
                     while line := stream.readline(MAX_LINE):
-                        link.sendall(self._reply(line, stream))
+                        sock.sendall(self._reply(line, stream))
         finally:
-            self._room.release()
+            self._slots.release()
 
-    def _admitted(self, connection: socket.socket) -> socket.socket:
-        """The connection, encrypted where it has to be.
+    def _authenticate(self, connection: socket.socket) -> socket.socket:
+        """Return the connection, wrapped in TLS if that is configured.
 
-        Raises: TlsError, OSError where it is not an operator's.
+        Raises: TlsError or OSError if the other side is not an operator of this cluster.
         """
         if self._context is None:
             return connection
-        link = self._context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
-        self._strangers[link] = None
+        tls_socket = self._context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
+        self._handshaking[tls_socket] = None
         try:
-            link.do_handshake()
-            who = tls.identity(link)
-            if who.role != "operator" or who.cluster != self._cluster:
-                raise ssl.SSLError(f"refused a {who.role} of {who.cluster}")
+            tls_socket.do_handshake()
+            owner = tls.identity(tls_socket)
+            if owner.role != "operator" or owner.cluster != self._cluster:
+                raise ssl.SSLError(f"refused a {owner.role} of {owner.cluster}")
         except BaseException:
-            link.close()
+            tls_socket.close()
             raise
         finally:
-            del self._strangers[link]
-        return link
+            del self._handshaking[tls_socket]
+        return tls_socket
 
     def _reply(self, line: bytes, stream: BinaryIO) -> bytes:
-        """Raises: ValueError where the rest of the connection makes no sense any more."""
+        """Read the body of the request in `line`, and return the encoded reply.
+
+        Raises: ValueError if the request is malformed, after which the stream cannot be parsed any further.
+        """
         request = json.loads(line)
         size = request.pop("body", 0) if isinstance(request, dict) else None
         if not isinstance(size, int) or not 0 <= size <= MAX_BODY:

@@ -1,14 +1,14 @@
-"""Schedules the clients' requests, so that no connection starves the others or the node (rule 61).
+"""Schedules the clients' requests, so that no connection starves the others or the node (invariant 61).
 
-Each connection gets a slice of its requests processed at once. If it has more, the node stops reading from it, so that TCP
-applies backpressure, and it joins one of two queues, which are served round robin:
+Each connection gets one slice of its requests processed immediately. If it has more, the node stops reading from it, so that
+TCP applies backpressure, and it joins one of two queues, which are served round robin:
 
-- the backlog, for connections with new messages, served between the steps of the node as far as it has room, or in intervals
-  while other connections append too, because their messages wait for those in the same round. The intervals are longer on a
-  slow machine, where the same rate would leave no time for the others;
-- the limited queue, for connections whose requests add no messages (questions, duplicates, errors). Together they get up to
-  1,000 requests per second, and at most a tenth of the node's time. After each slice, the queue pauses for as long as the
-  slice was worth, so that whoever asks one thing after the other hardly waits.
+- The backlog is for connections with new messages. It is served between the steps of the node, as far as the node has room.
+  While other connections are appending too, it is served at intervals, because their messages have to wait for everything in
+  the same round. The intervals are longer on a slow machine, where the same rate would leave no time for the others.
+- The limited queue is for connections whose requests add no messages (queries, duplicates, errors). Together they get up to
+  1,000 requests per second, and at most a tenth of the node's time. The pause after a slice is proportional to its cost, so a
+  client that sends one query at a time hardly waits.
 """
 
 from __future__ import annotations
@@ -22,50 +22,56 @@ from node_runtime.clock import busy_ticks, steady_ticks
 SLICE = 64  # requests of a connection that are processed at once, at most
 FIRST_SLICE = 8  # the same before any of its messages is in the file
 FREE_REQUESTS = 8  # requests without a new message per half second; a connection with more is limited
-FREE_BURST = 32  # unless they are so few
-_SHARED_PAUSE_S = 0.008, 0.040  # between two slices of the backlog while others append: at least, at most
-_SHARED_FACTOR = 40  # times the processor time for reading a slice, which is a small part of what it costs the cluster
-_LIMITED_SLICE = 16  # requests, shared by as many limited connections
+FREE_BURST = 32  # such requests that are tolerated in a burst
+# While others are appending, the pause between two slices of the backlog is a multiple of the CPU time for parsing a slice.
+# The factor is large because parsing is a small part of what a slice costs the cluster.
+_SHARED_FACTOR = 40
+_MIN_SHARED_PAUSE_S = 0.008
+_MAX_SHARED_PAUSE_S = 0.040
+_LIMITED_SLICE = 16  # requests, divided among up to as many limited connections
 _PAUSE_S = 0.001  # after a limited slice, for each of its requests
-_PAUSE_FACTOR = 9  # the pause is at least so many times as long as the slice, and the step of the node that it led to
+_PAUSE_FACTOR = 9  # the pause is at least this multiple of the time for the slice and the node's resulting step
 
 
 class Paced(Protocol):
     """A connection with unprocessed requests."""
 
     def work(self, most: int = SLICE) -> int:
-        """Process up to `most` requests, and join a queue again if any are left; returns how many of them were no messages."""
+        """Process up to `limit` requests, and rejoin a queue if any are left. Return how many of them added no message."""
 
     def is_waiting(self) -> bool:
-        """Whether the node owes it an answer, and so has to take a step."""
+        """Return whether the node owes it a reply, and therefore has to take a step."""
 
 
 class Pacer:
-    """The two queues. `room` says how many messages the node takes from the backlog now, `is_shared` whether others append."""
+    """Serves the backlog and the limited queue.
+
+    `room` returns how many messages the node can take from the backlog now, and `is_shared` whether others are appending.
+    """
 
     def __init__(self, room: Callable[[], int], is_shared: Callable[[], bool]) -> None:
         self._room = room
         self._is_shared = is_shared
         self._backlog_timer: asyncio.TimerHandle | None = None
-        self.backlog: dict[Paced, None] = {}  # both in the order of arrival
+        self.backlog: dict[Paced, None] = {}  # both queues are in order of arrival
         self._limited: dict[Paced, None] = {}
         self._is_scheduled = False
-        self._timer: asyncio.TimerHandle | None = None
+        self._limited_timer: asyncio.TimerHandle | None = None
         self._limited_from = 0.0  # when the next limited slice may start
 
     def enqueue(self, client: Paced, *, is_limited: bool) -> None:
-        """Call `client.work` when it is its turn."""
+        """Queue a connection, to have its `process_requests` called later."""
         if is_limited:
             self._limited[client] = None
-            self._arm()
+            self._schedule_limited()
             return
         self.backlog[client] = None
         if not self._is_scheduled:
             self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._continue)
+            asyncio.get_running_loop().call_soon(self._resume_scheduled)
 
     def discard(self, client: Paced) -> None:
-        """The connection is closed."""
+        """Remove a closed connection from the queues."""
         self.backlog.pop(client, None)
         self._limited.pop(client, None)
 
@@ -77,17 +83,17 @@ class Pacer:
         if not self._is_shared():
             self._serve_backlog(room)
             return
-        busy = busy_ticks()
+        cpu_before = busy_ticks()
         self._serve_backlog(min(room, SLICE))
-        least, most = _SHARED_PAUSE_S
-        pause = min(max(least, _SHARED_FACTOR * (busy_ticks() - busy) / 1_000_000), most)
+        pause = _SHARED_FACTOR * (busy_ticks() - cpu_before) / 1_000_000
+        pause = min(max(_MIN_SHARED_PAUSE_S, pause), _MAX_SHARED_PAUSE_S)
         self._backlog_timer = asyncio.get_running_loop().call_later(pause, self._end_pause)
 
     def close(self) -> None:
-        """Process nothing more."""
+        """Empty the queues and cancel the timers."""
         self.backlog.clear()
         self._limited.clear()
-        for timer in (self._timer, self._backlog_timer):
+        for timer in (self._limited_timer, self._backlog_timer):
             if timer is not None:
                 timer.cancel()
 
@@ -100,30 +106,33 @@ class Pacer:
         self._backlog_timer = None
         self.resume()
 
-    def _continue(self) -> None:
+    def _resume_scheduled(self) -> None:
         self._is_scheduled = False
         self.resume()
 
-    def _arm(self) -> None:
-        if self._timer is None and self._limited:
-            self._timer = asyncio.get_running_loop().call_at(self._limited_from, self._serve_limited)
+    def _schedule_limited(self) -> None:
+        if self._limited_timer is None and self._limited:
+            self._limited_timer = asyncio.get_running_loop().call_at(self._limited_from, self._serve_limited)
 
     def _serve_limited(self) -> None:
-        began, busy = steady_ticks(), busy_ticks()
-        many = min(len(self._limited), _LIMITED_SLICE)
-        clients = [_pop_first(self._limited) for _ in range(many)]
-        requests = sum([max(1, client.work(_LIMITED_SLICE // many)) for client in clients])
+        began = steady_ticks()
+        cpu_before = busy_ticks()
+        count = min(len(self._limited), _LIMITED_SLICE)
+        clients = [_pop_first(self._limited) for _ in range(count)]
+        requests = 0
+        for client in clients:
+            requests += max(1, client.work(_LIMITED_SLICE // count))
         if any(client.is_waiting() for client in clients):
-            # Runs after the step of the node, in which all clients may have waited for the disk.
-            asyncio.get_running_loop().call_soon(lambda: self._pause(steady_ticks() - began, requests))
+            # Measure elapsed time after the node's step, during which all clients may have waited for the disk.
+            asyncio.get_running_loop().call_soon(lambda: self._pause_limited(steady_ticks() - began, requests))
         else:
-            self._pause(busy_ticks() - busy, requests)
+            self._pause_limited(busy_ticks() - cpu_before, requests)
 
-    def _pause(self, spent: int, requests: int) -> None:
-        pause = max(_PAUSE_S * requests, _PAUSE_FACTOR * spent / 1_000_000)
+    def _pause_limited(self, spent_ticks: int, requests: int) -> None:
+        pause = max(_PAUSE_S * requests, _PAUSE_FACTOR * spent_ticks / 1_000_000)
         self._limited_from = asyncio.get_running_loop().time() + pause
-        self._timer = None
-        self._arm()
+        self._limited_timer = None
+        self._schedule_limited()
 
 
 def _pop_first(queue: dict[Paced, None]) -> Paced:

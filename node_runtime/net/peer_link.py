@@ -1,7 +1,7 @@
 """The link to one peer: the two connections that this node opens to it, keeps open, and writes to.
 
-Bulk data (rounds, clients' messages) has a connection of its own, so that votes, heartbeats and grants never wait behind it,
-neither in a buffer of this node, nor in one of the kernel, nor in the peer (rule 63).
+Bulk data (rounds, clients' messages) has its own connection, so that votes, heartbeats and grants never queue behind it in this
+node, in the kernel or in the peer (invariant 63).
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
 MAX_QUEUE = LINK  # bytes queued for one connection
 UNSENT_IN_KERNEL = 128 * 1024  # bulk data that the kernel buffers beyond what is in flight: 100 ms at 10 Mbit/s
-STALLED_SWEEPS = 3  # a connection with queued data that has pair no progress for so long is closed
+STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sweeps without progress
 DIAL_SECONDS = 3.0
-BACKOFF_SECONDS = (0.05, 1.0)
-SETTLED_TICKS = 1_000_000  # reconnect at once if the last connection lasted this long
+MIN_BACKOFF_SECONDS = 0.05
+MAX_BACKOFF_SECONDS = 1.0
+STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,22 +43,25 @@ class LinkContext:
     passes: Passes
     tls: ssl.SSLContext | None
     dirty: list[Outbound]  # connections that wait for the next flush
-    early: set[NodeId]  # peers whose last hello was in the early version of the protocol
+    early: set[NodeId]  # peers whose last hello used the early version of the protocol
 
 
 class PeerLink:
-    """The link to one peer: up while both connections are. A new link starts with empty queues."""
+    """The link to one peer. It is up while both of its connections are open, and always comes up with empty queues."""
 
     def __init__(self, context: LinkContext, peer: NodeId, address: Address) -> None:
         self.context = context
         self.peer = peer
         self.hello = encode_hello(context.tag, context.me)
-        self.is_early = False  # the peer has the early version of the protocol
-        self._journal = self._answering = ANY_JOURNAL  # the one that the members list for this seat, and the one that answered
-        self.sent = self.dropped = self.dials = 0
+        self.is_early = False  # the peer speaks the early version of the protocol
+        self._expected_journal = ANY_JOURNAL  # the journal id that the member list has for this peer
+        self._connected_journal = ANY_JOURNAL  # the journal id of the node that answered
+        self.sent = 0  # frames
+        self.dropped = 0  # frames
+        self.dials = 0
         self.error = "not connected yet"
         self.addresses: tuple[Address, ...] = (address,)
-        self.connections: tuple[Outbound, Outbound] | None = None  # the second one for bulk data
+        self.connections: tuple[Outbound, Outbound] | None = None  # (control messages, bulk data)
         self._busy = False  # as last reported to the driver
 
     @property
@@ -78,15 +82,15 @@ class PeerLink:
             self.context.reports.busy(self.peer, is_busy)
 
     def queued(self) -> int:
-        """Bytes that the kernel has not taken yet."""
+        """Return the number of bytes that the kernel has not accepted yet."""
         return sum(connection.queued() for connection in self.connections or ())
 
     def sweep(self) -> None:
-        """Close the link if it has queued data but makes no progress, or if the peer has been updated."""
+        """Close the link if it has queued data but makes no progress, or if the peer has changed its protocol version."""
         if self.connections is not None and self.is_early != (self.peer in self.context.early):
-            self._down("the peer speaks another version now")
+            self._take_down("the peer speaks another version now")
         if any(connection.is_stalled() for connection in self.connections or ()):
-            self._down("the peer does not read")
+            self._take_down("the peer does not read")
 
     def hang_up(self) -> None:
         """Close both connections once the written data is sent."""
@@ -94,9 +98,8 @@ class PeerLink:
             connection.close()
 
     async def keep(self) -> None:
-        """Reconnect whenever the link is down, less and less often while connections do not last."""
-        least, most = BACKOFF_SECONDS
-        wait = least
+        """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
+        backoff = MIN_BACKOFF_SECONDS
         while True:
             self.dials += 1
             try:
@@ -105,48 +108,51 @@ class PeerLink:
                 self.error = f"{type(error).__name__}: {error}"
             else:
                 began = steady_ticks()
-                await self._up(connections)
-                if steady_ticks() - began >= SETTLED_TICKS:
-                    wait = least
-            await asyncio.sleep(wait)
-            wait = min(wait * 2, most)
+                await self._bring_up(connections)
+                if steady_ticks() - began >= STABLE_TICKS:
+                    backoff = MIN_BACKOFF_SECONDS
+            await asyncio.sleep(backoff)
+            backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
 
     def lost(self, connection: Outbound, error: str) -> None:
-        """A connection has ended."""
+        """Take the link down if the connection that has closed is one of its current two."""
         if self.connections is not None and connection in self.connections:
-            self._down(error)
+            self._take_down(error)
 
     def refuse(self, problem: str) -> None:
-        """The other side does not behave like a peer, or does not take this node for one."""
+        """Report that the other side does not behave like a peer, or does not accept this node as one."""
         self.context.reports.refused(f"node {self.peer}: {problem}")
 
     def recheck(self) -> None:
-        """Close the link if the other side has been expelled."""
+        """Close the link if the peer's certificate has been revoked."""
         try:
             for connection in self.connections or ():
                 connection.check()
         except PeerProtocolError as error:
             self.refuse(str(error))
-            self._down(str(error))
+            self._take_down(str(error))
 
     def expect(self, journal: bytes) -> None:
-        """The node with this journal has the seat now: leave any other one (rule 88)."""
-        self._journal = journal
-        if self.connections is not None and self._is_former(self._answering):
-            self._down("another node has its seat now")
+        """Accept only the node with this journal id as the peer, and disconnect from one that it replaced (invariant 88)."""
+        self._expected_journal = journal
+        if self.connections is not None and self._is_replaced(self._connected_journal):
+            self._take_down("the node has been replaced")
 
-    def _is_former(self, journal: bytes) -> bool:
-        return ANY_JOURNAL not in (journal, self._journal) and journal != self._journal
+    def _is_replaced(self, journal: bytes) -> bool:
+        return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
     async def _dial(self) -> tuple[Outbound, Outbound]:
-        """Connect to the node that has the seat now, which may have another address than the one before.
+        """Connect to the node that currently has the peer's id. Its address may differ from that of the node it replaced.
 
-        An older version does not say whose journal answers: it is taken only if no other address has a better answer.
+        An older version does not send its journal id. Such a node is used only if no other address has the expected journal.
         """
         error: OSError | UnicodeError = OSError("no address")
         best: tuple[Outbound, Outbound] | None = None
         self.is_early = self.peer in self.context.early
-        self.hello = (encode_early_hello if self.is_early else encode_hello)(self.context.tag, self.context.me)
+        if self.is_early:
+            self.hello = encode_early_hello(self.context.tag, self.context.me)
+        else:
+            self.hello = encode_hello(self.context.tag, self.context.me)
         for address in self.addresses:
             try:
                 pair = await self._dial_at(address)
@@ -154,15 +160,17 @@ class PeerLink:
                 error = failure
                 continue
             journal = pair[0].journal
-            if self._is_former(journal):
+            if self._is_replaced(journal):
                 _abort_all(pair)
                 error = ConnectionRefusedError(f"a former node {self.peer} still runs at {address}: stop it")
                 self.refuse(f"a former node still runs at {address}")
-            elif journal == self._journal or len(self.addresses) == 1:
-                best, self._answering = pair, journal
+            elif journal == self._expected_journal or len(self.addresses) == 1:
+                best = pair
+                self._connected_journal = journal
                 break
             elif best is None:
-                best, self._answering = pair, journal
+                best = pair
+                self._connected_journal = journal
             else:
                 _abort_all(pair)
         if best is None:
@@ -193,131 +201,148 @@ class PeerLink:
         return Outbound(self, bulk=bulk)
 
     async def _connect(self, host: str, port: int, *, bulk: bool) -> Outbound:
-        connection, tls = self._new_connection(bulk=bulk), self.context.tls
-        outer = connection if tls is None else Secured(connection, tls, connection.refuse, is_server=False)
-        await asyncio.get_running_loop().create_connection(lambda: outer, host, port)
+        connection = self._new_connection(bulk=bulk)
+        protocol: asyncio.Protocol = connection
+        if self.context.tls is not None:
+            protocol = Secured(connection, self.context.tls, connection.refuse, is_server=False)
+        await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
         return connection
 
-    def _up(self, connections: tuple[Outbound, Outbound]) -> asyncio.Future[None]:
-        """Use these connections; returns a future that is done when the link is down."""
+    def _bring_up(self, connections: tuple[Outbound, Outbound]) -> asyncio.Future[None]:
+        """Bring the link up with these connections. Return a future that completes when the link goes down."""
         self.connections = connections
-        self._ended = asyncio.get_running_loop().create_future()
+        self._went_down = asyncio.get_running_loop().create_future()
         self.error = ""
         self.context.reports.link(self.peer, True)
-        return self._ended
+        return self._went_down
 
-    def _down(self, error: str) -> None:
-        """Drop the queues of both connections: a new link starts with empty ones."""
-        connections, self.connections = self.connections or (), None
+    def _take_down(self, error: str) -> None:
+        """Take the link down, and drop the queues of both connections."""
+        connections = self.connections or ()
+        self.connections = None
         self.error = error
         _abort_all(connections)
         self._busy = False
         self.context.reports.link(self.peer, False)
-        if not self._ended.done():
-            self._ended.set_result(None)
+        if not self._went_down.done():
+            self._went_down.set_result(None)
 
 
 class Outbound(asyncio.Protocol):
-    """A connection that this node opened: a queue of frames, and a socket that is only written to.
+    """A connection that this node opened, with its queue of frames.
 
-    All that ever comes back is the `answer` to its hello: what the problem is, or nothing if it is welcome.
+    The peer sends nothing on it but the reply to the hello. The future `answer` then gets the reason for a refusal, or "" if
+    the peer accepted.
     """
 
     def __init__(self, link: PeerLink, *, bulk: bool) -> None:
         self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.journal = ANY_JOURNAL  # of the node that answered
         self.level = 0
-        self._is_paused = False  # the kernel takes no more
+        self._is_paused = False  # the kernel's buffer is full
         self._link = link
         self._bulk = bulk
-        self._wire: asyncio.WriteTransport | None = None
+        self._transport: asyncio.WriteTransport | None = None
         self._queue: list[bytes] = []
-        self._pending = 0  # bytes in _queue
+        self._queue_bytes = 0  # bytes in _queue
         self._written = 0  # bytes ever given to the event loop
-        self._drained = self._before = 0  # at the last sweep: bytes that the kernel had taken, and bytes written
-        self._stalled = 0
+        self._drained_at_sweep = 0  # bytes that the kernel had accepted at the last sweep
+        self._written_at_sweep = 0  # `_written` at the last sweep
+        self._stalled_sweeps = 0  # consecutive sweeps without progress
         self._answer_bytes = b""
 
-    # --- for the link ---
+    # --- called by the link ---
 
     @property
     def is_open(self) -> bool:
         """Whether the connection is open."""
-        return self._wire is not None
+        return self._transport is not None
 
     def is_congested(self) -> bool:
-        """Whether more data would only wait."""
+        """Return whether further data would have to wait in a buffer."""
         return self._is_paused
 
     def put(self, data: bytes) -> None:
-        """Queue a frame if there is room; an empty queue has room for the largest frame."""
-        if self._link.is_early and not (data := to_early(data)):
-            return
-        if self._is_paused or self._pending + len(data) > MAX_QUEUE:
-            waiting = self._pending + self._buffered()
+        """Queue a frame, or drop it if the queue is full. An empty queue accepts a frame of any size."""
+        if self._link.is_early:
+            data = to_early(data)
+            if not data:  # the early version has no such message
+                return
+        if self._is_paused or self._queue_bytes + len(data) > MAX_QUEUE:
+            waiting = self._queue_bytes + self._buffered_bytes()
             if waiting and waiting + len(data) > MAX_QUEUE:
                 self._link.dropped += 1
                 return
         if not self._queue:
             self._link.context.dirty.append(self)
         self._queue.append(data)
-        self._pending += len(data)
+        self._queue_bytes += len(data)
 
     def flush(self) -> None:
-        """Write the queue."""
-        if self._wire is None or not self._queue:
+        """Send the queued frames in one write."""
+        if self._transport is None or not self._queue:
             return
-        queue, self._queue = self._queue, []
-        self._written += self._pending
-        self._pending = 0
+        queue = self._queue
+        self._queue = []
+        self._written += self._queue_bytes
+        self._queue_bytes = 0
         self._link.sent += len(queue)
-        self._wire.write(queue[0] if len(queue) == 1 else b"".join(queue))
+        self._transport.write(queue[0] if len(queue) == 1 else b"".join(queue))
 
     def queued(self) -> int:
-        """Bytes that the kernel has not taken yet."""
-        return self._pending + self._buffered()
+        """Return the number of bytes that the kernel has not accepted yet."""
+        return self._queue_bytes + self._buffered_bytes()
 
     def is_stalled(self) -> bool:
-        """Whether data has waited for several sweeps without progress; call it once a sweep. An idle connection says hello."""
-        if self._wire is None:
+        """Return whether data has waited for several sweeps without progress. Call it once per sweep.
+
+        On an idle connection it sends a hello as a keepalive.
+        """
+        if self._transport is None:
             return False
-        if self._written == self._before:
-            self._wire.write(self._link.hello)
+        if self._written == self._written_at_sweep:
+            self._transport.write(self._link.hello)
             self._written += len(self._link.hello)
-        waiting = self._buffered()
+        waiting = self._buffered_bytes()
         drained = self._written - waiting
-        self._stalled = self._stalled + 1 if waiting and drained <= self._drained else 0  # less: TLS adds bytes
-        self._drained, self._before = drained, self._written
-        return self._stalled >= STALLED_SWEEPS
+        if waiting and drained <= self._drained_at_sweep:  # it can decrease, because TLS adds bytes to the buffer
+            self._stalled_sweeps += 1
+        else:
+            self._stalled_sweeps = 0
+        self._drained_at_sweep = drained
+        self._written_at_sweep = self._written
+        return self._stalled_sweeps >= STALLED_SWEEPS
 
     def close(self) -> None:
         """Close the connection once the written data is sent."""
-        if self._wire is not None:
-            self._wire.close()
+        if self._transport is not None:
+            self._transport.close()
 
     def abort(self) -> None:
-        """End the connection at once; queued frames are lost."""
+        """Close the connection immediately, and drop the queued frames."""
         self._link.dropped += len(self._queue)
-        self._queue, self._pending = [], 0
-        wire, self._wire = self._wire, None
-        if wire is not None:
-            wire.abort()
+        self._queue = []
+        self._queue_bytes = 0
+        transport = self._transport
+        self._transport = None
+        if transport is not None:
+            transport.abort()
 
-    # --- for the event loop ---
+    # --- called by the event loop ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        wire = cast(asyncio.Transport, transport)  # uvloop's is one in all but its class
-        self._wire = self._wrap(wire)
-        tune(wire)
+        transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
+        self._transport = self._wrap(transport)
+        tune(transport)
         if self._bulk:
-            wire.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
-            sock: Any = wire.get_extra_info("socket")
+            transport.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
+            sock: Any = transport.get_extra_info("socket")
             if hasattr(socket, "TCP_NOTSENT_LOWAT"):
                 with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_IN_KERNEL)
-        self._wire.write(self._link.hello)
+        self._transport.write(self._link.hello)
         if self._link.is_early:
-            self.answer.set_result("")  # there will be none
+            self.answer.set_result("")  # the early version does not reply to a hello
 
     def pause_writing(self) -> None:
         self._is_paused = True
@@ -341,7 +366,8 @@ class Outbound(asyncio.Protocol):
             if answer.node != self._link.peer:
                 raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
             self.check()
-            self.journal, self.level = answer.journal, answer.level
+            self.journal = answer.journal
+            self.level = answer.level
         except PeerProtocolError as error:
             self.refuse(str(error))
             return
@@ -352,28 +378,28 @@ class Outbound(asyncio.Protocol):
 
         Raises: PeerProtocolError.
         """
-        if self._wire is not None:
-            self._link.context.passes.check(self._wire, self._link.peer)
+        if self._transport is not None:
+            self._link.context.passes.check(self._transport, self._link.peer)
 
     def refuse(self, problem: str) -> None:
-        """End the connection because of what the other side said or showed."""
+        """Report an invalid reply or certificate, and close the connection."""
         self._link.refuse(problem)
-        self._end(problem)
+        self._fail(problem)
 
     def eof_received(self) -> None:
-        self._end("connection closed by the peer")
+        self._fail("connection closed by the peer")
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._end(f"{type(exc).__name__}: {exc}" if exc else "connection closed by the peer")
+        self._fail(f"{type(exc).__name__}: {exc}" if exc else "connection closed by the peer")
 
-    def _wrap(self, wire: asyncio.WriteTransport) -> asyncio.WriteTransport:
-        """What this connection writes to."""
-        return wire
+    def _wrap(self, transport: asyncio.WriteTransport) -> asyncio.WriteTransport:
+        """Return the transport to write to. Fault injection overrides this to limit the rate."""
+        return transport
 
-    def _buffered(self) -> int:
-        return 0 if self._wire is None else self._wire.get_write_buffer_size()
+    def _buffered_bytes(self) -> int:
+        return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
-    def _end(self, error: str) -> None:
+    def _fail(self, error: str) -> None:
         if not self.answer.done():
             self.answer.set_result(error)
         self._link.lost(self, error)

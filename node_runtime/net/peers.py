@@ -1,8 +1,8 @@
-"""The peer port: accepts the connections that other nodes open to this one, and only reads from them.
+"""The peer port: accepts the connections that other nodes open to this one, and reads their frames.
 
-Input is checked before memory is allocated for it; slow, surplus and unknown connections are closed
-(rules 51 to 53). With TLS, certificates say who the others are; without it, a node id is only a claim. Several connections
-may claim the same one, and all of them are read.
+Input is checked before memory is allocated for it. Slow, surplus and unknown connections are closed (invariants 51 to 53). With
+TLS, the certificate proves which node is connecting. Without it, a node id is only a claim: several connections may claim the
+same one, and all of them are read.
 """
 
 from __future__ import annotations
@@ -25,34 +25,35 @@ from node_runtime.tls import TlsError, identity, server_context
 
 PER_PEER = 8  # connections per claimed node id: a peer has two, and perhaps two stale ones from before it reconnected
 STRANGERS = 16  # further connections that have not identified themselves yet
-# Deadlines are counted in sweeps, not by the clock: a node that was stopped for an hour sees one late sweep (rule 49).
+# Deadlines are counted in sweeps, so that an hour's pause of the process counts as one second (invariant 49).
 FIRST_FRAME_SWEEPS = 5
 HALF_FRAME_SWEEPS = 10
 LEAST_GROWTH = 16 * 1024  # a large frame that grows by this many bytes per sweep is just on a slow link
 USER_TIMEOUT_MS = 3000
-_HEADER = FRAME.size
+_HEADER_SIZE = FRAME.size
 
 
 class PeerEvents(Protocol):
-    """What the transport tells the driver. An exception in one of these reaches the loop's exception handler (rule 54)."""
+    """The transport's callbacks to the node. An exception in one of them ends the process (invariant 54)."""
 
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
-        """A whole, checked frame arrived."""
+        """Handle a complete, validated message from a peer."""
 
     def on_link(self, peer: NodeId, up: bool) -> None:
-        """This node's link to the peer came up or went down; anything queued on it is lost."""
+        """Handle the link to a peer coming up or going down. Anything queued on it is lost."""
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:
-        """This node's link to the peer is too busy for more bulk data, or no longer is."""
+        """Handle the link to a peer becoming too busy for more bulk data, or ceasing to be."""
 
     def on_refused(self, port: str, reason: str) -> None:
-        """A connection was refused."""
+        """Record that a connection was refused."""
 
 
 class Reports:
-    """Passes on to the driver what sockets notice.
+    """Passes socket events on to the node, in a later iteration of the event loop.
 
-    Not from within their own callbacks: errors in those may stay with the loop, which takes them for the socket's.
+    If the node were called from within a socket's callback, the loop could mistake its exceptions for socket errors and hide
+    them.
     """
 
     def __init__(self, events: PeerEvents) -> None:
@@ -60,23 +61,23 @@ class Reports:
         self._closed = False
 
     def link(self, peer: NodeId, up: bool) -> None:
-        """A link came up or went down."""
+        """Report that a link came up or went down."""
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_link, peer, up)
 
     def busy(self, peer: NodeId, busy: bool) -> None:
-        """A link is too busy for more bulk data, or no longer is."""
+        """Report that a link is too busy for more bulk data, or no longer is."""
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_link_busy, peer, busy)
 
     def refused(self, reason: str) -> None:
-        """A connection was refused."""
+        """Report that a connection was refused."""
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_refused, "peer", reason)
 
-    def broken(self, error: BaseException, what: str = "failed to handle a peer's message") -> None:
-        """A callback or a task failed because of a bug or a broken disk: the process has to end (rule 54)."""
-        asyncio.get_running_loop().call_exception_handler({"message": what, "exception": error})
+    def broken(self, error: BaseException, message: str = "failed to handle a peer's message") -> None:
+        """End the process, because a callback or task failed due to a bug or a broken disk (invariant 54)."""
+        asyncio.get_running_loop().call_exception_handler({"message": message, "exception": error})
 
     def close(self) -> None:
         """Stop reporting."""
@@ -84,27 +85,27 @@ class Reports:
 
 
 class Passes:
-    """Who may speak for which node of a cluster that uses TLS. `expelled` has the public keys of former members."""
+    """Checks that a peer's certificate belongs to the node that it claims to be. Without TLS it accepts everybody."""
 
     def __init__(self, cluster: str) -> None:
         self.cluster = cluster
-        self.expelled: frozenset[bytes] = frozenset()
+        self.expelled: frozenset[bytes] = frozenset()  # SHA-256 digests of the public keys of former members
 
-    def check(self, wire: asyncio.BaseTransport, node: NodeId) -> None:
+    def check(self, transport: asyncio.BaseTransport, node: NodeId) -> None:
         """Check the certificate at the other end of a connection.
 
         Raises: PeerProtocolError unless it belongs to this node of the cluster.
         """
-        connection = wire.get_extra_info("ssl_object")
-        if connection is None:
+        ssl_object = transport.get_extra_info("ssl_object")
+        if ssl_object is None:
             return
         try:
-            who = identity(connection)
+            owner = identity(ssl_object)
         except TlsError as error:
             raise PeerProtocolError(str(error)) from None
-        if (who.cluster, who.role, who.id) != (self.cluster, "node", node):
-            raise PeerProtocolError(f"{who.role} {who.id} of cluster {who.cluster} claims to be node {node}")
-        if who.key in self.expelled:
+        if (owner.cluster, owner.role, owner.id) != (self.cluster, "node", node):
+            raise PeerProtocolError(f"{owner.role} {owner.id} of cluster {owner.cluster} claims to be node {node}")
+        if owner.key in self.expelled:
             raise PeerProtocolError(f"the certificate is that of a former node {node}")
 
 
@@ -122,8 +123,8 @@ class PeerPort:
         self.tag = config.cluster_tag
         self.me = config.node
         self.peers = set(config.peers) - {config.node}
-        self.early: set[NodeId] = set()  # those that said hello last in the early version of the protocol
-        self.unspoken: dict[NodeId, str] = {}  # nodes without a version in common with this one, and what to do
+        self.early: set[NodeId] = set()  # peers whose last hello used the early version of the protocol
+        self.unspoken: dict[NodeId, str] = {}  # nodes that share no protocol version with this one, with advice
         self.welcome = encode_answer(self.tag, config.node, journal=journal)
         self.refusal = partial(encode_answer, self.tag, config.node)
         self.passes = passes or Passes(config.cluster)
@@ -133,194 +134,206 @@ class PeerPort:
         self.sweeps = 0
         self._address = config.peer_address
         self._tls = None if config.tls is None else server_context(config.tls)
-        self._open: dict[Inbound, None] = {}
+        self._connections: dict[Inbound, None] = {}
         self._listener: Listener | None = None
 
     async def start(self) -> None:
-        """Listen.
+        """Start listening.
 
-        Raises: OSError when the port cannot be had.
+        Raises: OSError if the port cannot be bound.
         """
-        self._listener = await Listener.bind(self._address.host, self._address.port, self._accepted)
+        self._listener = await Listener.bind(self._address.host, self._address.port, self._create_protocol)
 
     def close(self) -> None:
         """Close all connections and stop listening."""
-        for connection in list(self._open):
+        for connection in list(self._connections):
             connection.hang_up()
         if self._listener is not None:
             self._listener.close()
 
     def claims(self) -> Counter[NodeId | None]:
-        """How many connections each sender has; None stands for those that have not identified themselves."""
-        return Counter(connection.sender for connection in self._open)
+        """Return the number of connections of each sender. Unidentified connections are counted under None."""
+        return Counter(connection.sender for connection in self._connections)
 
     def meet(self, peers: Iterable[NodeId]) -> None:
-        """These nodes are peers too."""
+        """Add nodes to the known peers."""
         self.peers |= set(peers) - {self.me}
 
     def sweep(self) -> None:
-        """Close connections that have missed a deadline; called once a second."""
+        """Close connections that have missed a deadline. Call it once a second."""
         self.sweeps += 1
-        for connection in list(self._open):
+        for connection in list(self._connections):
             connection.sweep()
 
-    def _accepted(self) -> asyncio.Protocol:
+    def _create_protocol(self) -> asyncio.Protocol:
         connection = Inbound(self)
-        return connection if self._tls is None else Secured(connection, self._tls, connection.refuse, is_server=True)
+        if self._tls is None:
+            return connection
+        return Secured(connection, self._tls, connection.refuse, is_server=True)
 
     def recheck(self) -> None:
-        """Close the connections of those that have been expelled."""
-        for connection in list(self._open):
+        """Close the connections of peers whose certificates have been revoked."""
+        for connection in list(self._connections):
             connection.recheck()
 
-    # --- for the connections ---
+    # --- called by the connections ---
 
     def admit(self, connection: Inbound) -> None:
-        """Accept a new connection; above the limit, close the oldest unidentified one."""
-        self._open[connection] = None
-        if len(self._open) > PER_PEER * len(self.peers) + STRANGERS:
-            stranger = next(other for other in self._open if other.sender not in self.peers)
-            stranger.refuse("too many connections")
+        """Register a new connection. Above the limit, close the oldest one that is not from a known peer."""
+        self._connections[connection] = None
+        if len(self._connections) > PER_PEER * len(self.peers) + STRANGERS:
+            unknown = next(other for other in self._connections if other.sender not in self.peers)
+            unknown.refuse("too many connections")
 
     def identified(self, connection: Inbound) -> None:
-        """A connection has identified itself; if too many claim the same node, close the one that has been silent longest."""
-        same = [other for other in self._open if other.sender == connection.sender]
-        if len(same) > PER_PEER:
-            silent = min(same, key=lambda other: (other is connection, other.seen))
-            silent.refuse(f"too many connections claim to be node {connection.sender}")
+        """If too many connections now claim the same node as this one, close the other one that has been idle the longest."""
+        others = [other for other in self._connections if other.sender == connection.sender and other is not connection]
+        if len(others) >= PER_PEER:
+            longest_idle = min(others, key=lambda other: other.seen)
+            longest_idle.refuse(f"too many connections claim to be node {connection.sender}")
 
     def forget(self, connection: Inbound) -> None:
-        """A connection has ended."""
-        self._open.pop(connection, None)
+        """Unregister a connection that has closed."""
+        self._connections.pop(connection, None)
 
 
 class Inbound(asyncio.Protocol):
     """An accepted connection. The first frame names the sender; all later ones must name the same."""
 
-    def __init__(self, port: PeerPort) -> None:
+    def __init__(self, server: PeerPort) -> None:
         self.sender: NodeId | None = None
         self.seen = 0  # the sweep in which it last sent something
-        self._port = port
-        self._wire: asyncio.Transport | None = None
-        self._rest = bytearray()
-        self._need = _HEADER  # parse _rest once it has this length
-        self._waited = 0  # sweeps since the frame that is due began
-        self._before = 0  # length of _rest at the last sweep
-        self._is_welcome = False
+        self._server = server
+        self._transport: asyncio.Transport | None = None
+        self._buffer = bytearray()  # the beginning of an incomplete frame
+        self._needed = _HEADER_SIZE  # parse _buffer once it has this length
+        self._sweeps_waited = 0  # sweeps spent waiting for the current frame
+        self._size_at_sweep = 0  # length of _buffer at the last sweep
+        self._is_accepted = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._wire = cast(asyncio.Transport, transport)  # uvloop's is one in all but its class
-        tune(self._wire)
-        self._port.admit(self)
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
+        tune(self._transport)
+        self._server.admit(self)
 
     def data_received(self, data: bytes | bytearray) -> None:
-        rest = self._rest
-        if rest:
-            rest += data
-            if len(rest) < self._need:
+        buffered = self._buffer
+        if buffered:
+            buffered += data
+            if len(buffered) < self._needed:
                 return
-            data = rest
-        port, size, at, frames = self._port, len(data), 0, 0
-        self._need, self.seen = _HEADER, port.sweeps
+            data = buffered
+        server = self._server
+        size = len(data)
+        offset = 0
+        frames = 0
+        self._needed = _HEADER_SIZE
+        self.seen = server.sweeps
         try:
-            while size - at >= _HEADER and self._wire is not None:
-                _, sender, length = read_header(data, at, port.tag)
+            while size - offset >= _HEADER_SIZE and self._transport is not None:
+                _, sender, length = read_header(data, offset, server.tag)
                 if sender != self.sender:
                     self._identify(sender)
-                stop = at + _HEADER + length
-                if stop > size:
-                    self._need = stop - at
+                frame_end = offset + _HEADER_SIZE + length
+                if frame_end > size:
+                    self._needed = frame_end - offset
                     break
-                message = read_message(data, at, stop)
-                if message is None:
-                    self._greet(is_early=is_early_hello(data, at))
-                at = stop
+                message = read_message(data, offset, frame_end)
+                if message is None:  # a hello
+                    self._answer_hello(is_early=is_early_hello(data, offset))
+                offset = frame_end
                 if message is not None:
                     frames += 1
-                    port.on_message(sender, message)
+                    server.on_message(sender, message)
         except PeerProtocolError as error:
-            self._turn_away(error, is_answered=is_hello(data, at))
-            at = size
-        except OSError as error:  # a disk error from the driver; asyncio would take it for a socket error and hide it (rule 54)
-            port.reports.broken(error)
+            self._reject(error, expects_reply=is_hello(data, offset))
+            offset = size
+        except OSError as error:  # a disk error in the node, which asyncio would hide as a socket error (invariant 54)
+            server.reports.broken(error)
             self.hang_up()
             return
         if self.sender is not None:
-            port.received[self.sender] += frames
-        if at:
-            self._waited = 0
-        if rest or at < size:
-            self._rest = bytearray(memoryview(data)[at:])
+            server.received[self.sender] += frames
+        if offset:
+            self._sweeps_waited = 0
+        if buffered or offset < size:
+            self._buffer = bytearray(memoryview(data)[offset:])
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._wire = None
-        self._port.forget(self)
+        self._transport = None
+        self._server.forget(self)
 
     def sweep(self) -> None:
         """Refuse the connection if it has not identified itself, or not finished a frame, in time."""
-        grown, self._before = len(self._rest) - self._before, len(self._rest)
-        if self.sender is None or (self._rest and grown < LEAST_GROWTH):
-            self._waited += 1
-            if self._waited > (FIRST_FRAME_SWEEPS if self.sender is None else HALF_FRAME_SWEEPS):
-                self.refuse("no complete frame in time")
+        growth = len(self._buffer) - self._size_at_sweep
+        self._size_at_sweep = len(self._buffer)
+        if self.sender is None:
+            limit = FIRST_FRAME_SWEEPS
+        elif self._buffer and growth < LEAST_GROWTH:
+            limit = HALF_FRAME_SWEEPS
+        else:
+            return
+        self._sweeps_waited += 1
+        if self._sweeps_waited > limit:
+            self.refuse("no complete frame in time")
 
     def recheck(self) -> None:
-        """Refuse the connection if its sender has been expelled."""
+        """Refuse the connection if the sender's certificate has been revoked."""
         try:
-            if self.sender is not None and self._wire is not None:
-                self._port.passes.check(self._wire, self.sender)
+            if self.sender is not None and self._transport is not None:
+                self._server.passes.check(self._transport, self.sender)
         except PeerProtocolError as error:
             self.refuse(str(error))
 
     def refuse(self, reason: str) -> None:
         """Refuse the connection: report why, and close it."""
-        self._port.reports.refused(reason)
+        self._server.reports.refused(reason)
         self.hang_up()
 
-    def _turn_away(self, error: PeerProtocolError, *, is_answered: bool) -> None:
-        """Refuse the connection, and tell the other side why if it understands that."""
-        if self._wire is not None and is_answered:
-            self._wire.write(self._port.refusal(str(error)))
+    def _reject(self, error: PeerProtocolError, *, expects_reply: bool) -> None:
+        """Refuse the connection. With `expects_reply`, first tell the other side why."""
+        if self._transport is not None and expects_reply:
+            self._transport.write(self._server.refusal(str(error)))
         if isinstance(error, PeerVersionError) and self.sender is not None:
-            self._port.unspoken[self.sender] = str(error)
+            self._server.unspoken[self.sender] = str(error)
         self.refuse(str(error))
 
     def hang_up(self) -> None:
-        """End the connection at once."""
-        self._port.forget(self)
-        if self._wire is not None:
-            self._wire.abort()
-            self._wire = None
+        """Close the connection immediately."""
+        self._server.forget(self)
+        if self._transport is not None:
+            self._transport.abort()
+            self._transport = None
 
     def _identify(self, sender: NodeId) -> None:
         if self.sender is not None:
             raise PeerProtocolError(f"node {self.sender} changed its name to {sender}")
-        if sender == self._port.me or sender >= MAX_NODES:  # a new member may be unknown here (rule 82)
+        if sender == self._server.me or sender >= MAX_NODES:  # any other id may be a new member unknown here (invariant 82)
             raise PeerProtocolError(f"node {sender} is not a peer of this node")
-        assert self._wire is not None
-        self._port.passes.check(self._wire, sender)
+        assert self._transport is not None
+        self._server.passes.check(self._transport, sender)
         self.sender = sender
-        self._port.identified(self)
+        self._server.identified(self)
 
-    def _greet(self, *, is_early: bool) -> None:
-        """Answer the first hello: only now does the other side know that it got in. Later ones say that the link is idle.
+    def _answer_hello(self, *, is_early: bool) -> None:
+        """Reply to the first hello, which tells the peer that it was accepted. Later hellos are only keepalives.
 
-        Nodes of the early version expect no answer, and would hang up.
+        Nodes of the early version expect no reply, and would close the connection if they got one.
         """
-        if self._wire is None or self._is_welcome or self.sender is None:
+        if self._transport is None or self._is_accepted or self.sender is None:
             return
-        self._is_welcome = True
-        self._port.unspoken.pop(self.sender, None)
+        self._is_accepted = True
+        self._server.unspoken.pop(self.sender, None)
         if is_early:
-            self._port.early.add(self.sender)
+            self._server.early.add(self.sender)
         else:
-            self._port.early.discard(self.sender)
-            self._wire.write(self._port.welcome)
+            self._server.early.discard(self.sender)
+            self._transport.write(self._server.welcome)
 
 
-def tune(wire: asyncio.Transport) -> None:
-    """Send small frames at once, and detect within seconds that a peer has vanished."""
-    sock: Any = wire.get_extra_info("socket")
+def tune(transport: asyncio.Transport) -> None:
+    """Configure a socket to send small frames immediately, and to detect a vanished peer within seconds."""
+    sock: Any = transport.get_extra_info("socket")
     options = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
     for name, value in (("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 3), ("TCP_USER_TIMEOUT", USER_TIMEOUT_MS)):
         if hasattr(socket, name):  # not every system has all of them

@@ -1,8 +1,8 @@
-"""Sends the file to the clients that asked for it with `read` (rules 113 and 114).
+"""Sends the file to clients that have sent a `read` request (invariants 113 and 114).
 
-A read starts when a majority has confirmed how far the log is. Readers then take turns, one chunk each. A reader gets its next
-chunk only when the kernel has taken the last one, so a slow reader holds one chunk of the node's memory and delays nobody.
-While the log grows, all readers together get a tenth of the node's time.
+A read starts once a majority has confirmed where the log ends. Readers are then served round robin, one chunk each. A reader
+gets its next chunk only when the kernel has accepted the previous one, so a slow reader holds one chunk of the node's memory
+and delays nobody. While the log is growing, all readers together get a tenth of the node's time.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from node_runtime.protocol.budget import READ_CHUNK, READERS
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line, parse_read
 
 MAX_READERS = 1024  # a quarter of the connections, so that readers cannot keep writers out
-CONFIRM_EVERY_S = 1.0  # how often a node checks for its following readers that it still reaches a majority
+CONFIRM_EVERY_S = 1.0  # how often a node with following readers checks that it still reaches a majority
 _SLICE_TICKS = 500  # readers are served for this long at a time
 _BUSY_TICKS = 100_000  # the log counts as growing for this long after it grew
 _PAUSE_FACTOR = 9  # while it grows, the pause after a slice is this many times as long as the slice
@@ -42,7 +42,7 @@ class ReaderConnection(Protocol):
         """Return how many bytes the kernel has not taken yet."""
 
     def cut_off(self) -> None:
-        """Close the connection of a client that does not read."""
+        """Disconnect a client that is not reading."""
 
 
 @dataclass(slots=True, eq=False)
@@ -57,29 +57,29 @@ class ReadStream:
 
 
 class Readers:
-    """All reads of one node. They need `token`; without a token, the node serves everybody if it `is_open`, or nobody."""
+    """Serves all reads of one node. Readers need `token`. If it is None, `is_open` allows either everybody or nobody."""
 
-    def __init__(self, port: NodePort, token: str | None, *, is_open: bool) -> None:
-        self._port = port
+    def __init__(self, backend: NodePort, token: str | None, *, is_open: bool) -> None:
+        self._backend = backend
         self._token = token
         self._is_open = is_open
         self.streams: dict[ReaderConnection, ReadStream] = {}
-        self.idle: dict[ReadStream, None] = {}  # following readers that have everything
-        self._ready: dict[ReadStream, None] = {}  # in the order of their turns
-        self._stalled: dict[ReadStream, int] = {}  # with the bytes that each holds; the one that stalled first comes first
+        self.idle: dict[ReadStream, None] = {}  # following readers that have caught up
+        self._ready: dict[ReadStream, None] = {}  # in the order in which they will be served
+        self._stalled: dict[ReadStream, int] = {}  # with the bytes that each one holds, in the order in which they stalled
         self._stalled_bytes = 0
-        self._end = 0  # of the log, at the last look
+        self._end = 0  # of the log, when last checked
         self._grew_at = -_BUSY_TICKS
         self._next_slice: asyncio.Handle | None = None
         self._next_confirmation: asyncio.TimerHandle | None = None
 
     def start(self, connection: ReaderConnection, request: dict[str, Any]) -> None:
-        """Begin to answer a `read` request.
+        """Start serving a `read` request.
 
         Raises: ClientProtocolError.
         """
         self._check_permission(request.get("read_token"))
-        check_cluster(self._port, request.get("cluster"))
+        check_cluster(self._backend, request.get("cluster"))
         offset, follow = parse_read(request)
         if connection in self.streams:
             raise ClientProtocolError("bad_request", "this connection is reading already; open another one")
@@ -89,12 +89,12 @@ class Readers:
         stream = ReadStream(connection, offset, follow)
         self.streams[connection] = stream
         connection.limit_buffers()
-        self._port.ask_log_end(partial(self._on_confirmed, [stream]))
+        self._backend.ask_log_end(partial(self._on_confirmed, [stream]))
         if follow:
             self._schedule_confirmation()
 
     def resume(self, connection: ReaderConnection) -> None:
-        """Go on with a reader whose last chunk has left."""
+        """Resume a stalled reader whose last chunk has been sent."""
         stream = self.streams.get(connection)
         if stream is not None and stream in self._stalled:
             self._stalled_bytes -= self._stalled.pop(stream)
@@ -110,25 +110,25 @@ class Readers:
 
     def notice_growth(self) -> None:
         """Wake the idle readers if the log has grown."""
-        if self._next_slice is None and self._port.log_end() != self._end:
+        if self._next_slice is None and self._backend.log_end() != self._end:
             self._next_slice = asyncio.get_running_loop().call_soon(self._serve_slice)
 
     def close(self) -> None:
-        """Serve nobody any more."""
+        """Drop all reads and cancel the timers."""
         for connection in list(self.streams):
             self.discard(connection)
         for handle in (self._next_slice, self._next_confirmation):
             if handle is not None:
                 handle.cancel()
 
-    def _check_permission(self, shown: object) -> None:
+    def _check_permission(self, presented: object) -> None:
         if self._is_open:
             return
         if self._token is None:
             why = "this node does not serve reads, since it has no read token and other machines may reach it"
-        elif not isinstance(shown, str):
+        elif not isinstance(presented, str):
             why = "reading needs the cluster's read token, which a new file of `votesync access` has"
-        elif not hmac.compare_digest(shown.encode(errors="replace"), self._token.encode()):
+        elif not hmac.compare_digest(presented.encode(errors="replace"), self._token.encode()):
             why = "this is not the cluster's read token, which a new file of `votesync access` has"
         else:
             return
@@ -141,18 +141,21 @@ class Readers:
             self._next_confirmation = asyncio.get_running_loop().call_later(CONFIRM_EVERY_S, self._confirm_following)
 
     def _confirm_following(self) -> None:
-        """Ask once for all following readers. Without this, a node that is cut off would look like a quiet log."""
+        """Confirm the end of the log once for all following readers.
+
+        Otherwise a reader could not tell a partitioned node from a log in which nothing happens.
+        """
         self._next_confirmation = None
         following = [stream for stream in self.streams.values() if stream.follow]
         if following:
-            self._port.ask_log_end(partial(self._on_confirmed, following))
+            self._backend.ask_log_end(partial(self._on_confirmed, following))
             self._schedule_confirmation()
 
     def _on_confirmed(self, streams: list[ReadStream], end: int | None) -> None:
         for stream in streams:
             if self.streams.get(stream.connection) is not stream:
                 continue
-            if end is None and (outage := self._port.outage()):
+            if end is None and (outage := self._backend.outage()):
                 self._finish(stream, error_line("unavailable", f"{outage}; use another node", retry=True))
             elif end is None:
                 why = "this node cannot reach a majority to confirm the end of the log; use another node"
@@ -174,9 +177,9 @@ class Readers:
             self._next_slice = asyncio.get_running_loop().call_soon(self._serve_slice)
 
     def _serve_slice(self) -> None:
-        """Serve readers in turn for a moment, then let the rest of the node work."""
+        """Serve readers round robin for one time slice, then yield to the rest of the node."""
         began = steady_ticks()
-        end = self._port.log_end()
+        end = self._backend.log_end()
         if end != self._end:
             self._end = end
             self._grew_at = began
@@ -192,9 +195,10 @@ class Readers:
             self._serve(stream)
             now = steady_ticks()
         loop = asyncio.get_running_loop()
-        if now - self._grew_at < _BUSY_TICKS or self._port.waiting():
+        if now - self._grew_at < _BUSY_TICKS or self._backend.waiting():
             pause = _PAUSE_FACTOR * (now - began) / 1_000_000
-            self._next_slice = loop.call_later(min(max(pause, _MIN_PAUSE_S), _MAX_PAUSE_S), self._serve_slice)
+            pause = min(max(pause, _MIN_PAUSE_S), _MAX_PAUSE_S)
+            self._next_slice = loop.call_later(pause, self._serve_slice)
         else:
             self._next_slice = loop.call_soon(self._serve_slice)
 
@@ -206,7 +210,7 @@ class Readers:
         try:
             reply = self._next_chunk(stream, limit)
         except ClientProtocolError as error:
-            self._port.on_refused("client", error.code)
+            self._backend.on_refused("client", error.code)
             self._finish(stream, error_line(error.code, str(error), retry=error.retry))
             return
         if stream.confirmed is not None and stream.offset >= stream.confirmed:
@@ -239,24 +243,24 @@ class Readers:
             return ""
         data = self._read(start, min(READ_CHUNK, limit - start))
         if start + len(data) < limit:
-            data = data[: data.rfind(BLOCK_START) + 1]
+            data = data[: data.rfind(BLOCK_START) + 1]  # drop the last block, which may be incomplete
         try:
             text = data.decode()
         except UnicodeDecodeError:
-            raise _unreadable(start) from None
+            raise _unreadable_error(start) from None
         if not text.endswith("\n") or "\0" in text:
-            raise _unreadable(start)
+            raise _unreadable_error(start)
         stream.offset += len(data)
         return data_line(start, text)
 
     def _read(self, start: int, size: int) -> bytes:
-        data = self._port.read_log(start, size)
+        data = self._backend.read_log(start, size)
         if len(data) < size:
-            raise _unreadable(start)
+            raise _unreadable_error(start)
         return data
 
     def _stall(self, stream: ReadStream, size: int) -> None:
-        """Wait for a reader that is slow. If together they hold too much, the one that stalled first is disconnected."""
+        """Park a slow reader. If stalled readers hold too much memory, disconnect the one that stalled first."""
         self._stalled[stream] = size
         self._stalled_bytes += size
         while self._stalled_bytes > READERS:
@@ -269,6 +273,6 @@ class Readers:
         stream.connection.send(reply)
 
 
-def _unreadable(offset: int) -> ClientProtocolError:
+def _unreadable_error(offset: int) -> ClientProtocolError:
     why = f"this node's file is damaged or cannot be read after offset {offset}; use another node"
     return ClientProtocolError("unreadable", why, retry=True)

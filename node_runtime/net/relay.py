@@ -1,7 +1,7 @@
-"""The links between nodes that are not votesync's own: TCP connections that pass through here, where faults can disturb them.
+"""A TCP proxy between custom nodes (those that are not votesync's own), which applies faults to their traffic.
 
-A link leads from one node to another and has a port of its own. What the other node answers on a connection takes the link
-back. While a node is down, the links to it refuse connections, as the node itself would.
+Each link leads from one node to another and has its own port. Replies on a connection count as traffic on the reverse link.
+While a node is down, the links to it refuse connections, as the node itself would.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Coroutine, Mapping
+from dataclasses import dataclass
+from itertools import permutations
 from pathlib import Path
 from typing import cast
 
@@ -28,27 +30,35 @@ from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 
 CONNECT_S = 2.0
-LOOK_S = 0.02  # between two looks whether a node that is down listens again
-MAX_HELD = 4 * 1024 * 1024  # bytes of a connection that are under way; then its sender has to wait
+POLL_S = 0.02  # between checks whether a node that is down is listening again
+MAX_DELAYED = 4 * 1024 * 1024  # delayed bytes of a connection, above which its sender is paused
 
-_SOCKETS = ("/proc/net/tcp", "/proc/net/tcp6")
+_SOCKET_TABLES = ("/proc/net/tcp", "/proc/net/tcp6")
 
-Way = tuple[NodeId, NodeId]  # from, to
+Route = tuple[NodeId, NodeId]  # from, to
+
+
+@dataclass(slots=True)
+class Traffic:
+    """What has been sent over one link."""
+
+    messages: int = 0
+    bytes: int = 0
 
 
 class Relay:
-    """All links of a cluster. `peers` is where the nodes listen, `links` where each link begins."""
+    """All links of a cluster. `peers` has the address of each node, and `links` the address at which each link listens."""
 
-    def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Way, Address]) -> None:
+    def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Route, Address]) -> None:
         self.faults = {node: LinkFaults(node, peers) for node in peers}
-        self.traffic = {(a, b): [0, 0] for a in peers for b in peers if a != b}  # messages, bytes
-        self.bottlenecks = {(a, b): Bottleneck(self.faults[a], b) for a, b in self.traffic}
-        self.starts = dict.fromkeys(peers, 0)  # how often each node was seen to begin to listen
+        self.traffic = {route: Traffic() for route in permutations(peers, 2)}
+        self.bottlenecks = {(source, target): Bottleneck(self.faults[source], target) for source, target in self.traffic}
+        self.starts = dict.fromkeys(peers, 0)  # how many times each node was seen to start listening
         self.streams: set[_Stream] = set()
         self._peers = peers
         self._links = links
-        self._servers: dict[Way, Listener] = {}
-        self._doubts = {node: asyncio.Event() for node in peers}
+        self._listeners: dict[Route, Listener] = {}
+        self._recheck_events = {node: asyncio.Event() for node in peers}
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start(self) -> None:
@@ -61,103 +71,113 @@ class Relay:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for server in self._servers.values():
-            server.close()
+        for listener in self._listeners.values():
+            listener.close()
 
-    def spawn(self, work: Coroutine[None, None, None]) -> None:
-        """Run something until it ends or the links close. An error in it goes to the loop's handler, which ends the process."""
+    def spawn(self, coroutine: Coroutine[None, None, None]) -> None:
+        """Run a coroutine until it finishes or the relay closes. An exception in it ends the process."""
         loop = asyncio.get_running_loop()
 
-        def on_end(task: asyncio.Task[None]) -> None:
+        def on_task_done(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)
             if not task.cancelled() and (error := task.exception()) is not None:
                 loop.call_exception_handler({"message": "a task failed", "exception": error})
 
-        task = loop.create_task(work)
+        task = loop.create_task(coroutine)
         self._tasks.add(task)
-        task.add_done_callback(on_end)
+        task.add_done_callback(on_task_done)
 
     def disturb(self) -> None:
-        """The faults have changed, or some time has passed: let go what no fault holds back any more."""
+        """Forward whatever is no longer held back, after faults have changed or expired."""
         for stream in list(self.streams):
             stream.resume()
 
     async def open_nodes(self) -> list[NodeId]:
-        """Wait until the links to all nodes that listen now are open, and return these nodes."""
+        """Wait until the links to all listening nodes are open, and return those nodes."""
         listening = []
         for node, address in self._peers.items():
             while await listens(address):
-                if all(way in self._servers for way in self._links if way[1] == node):
+                if all(route in self._listeners for route in self._routes_to(node)):
                     listening.append(node)
                     break
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
         return listening
 
     def sent(self, node: NodeId) -> int:
-        """How many messages this node has sent to the others."""
-        return sum(messages for (source, _), (messages, _) in self.traffic.items() if source == node)
+        """Return how many messages a node has sent to the others."""
+        return sum(traffic.messages for (source, _), traffic in self.traffic.items() if source == node)
 
-    def doubt(self, node: NodeId) -> None:
-        """A connection with this node failed or ended: it may be down."""
-        self._doubts[node].set()
+    def recheck(self, node: NodeId) -> None:
+        """Check again whether a node is up, because a connection with it has failed or closed."""
+        self._recheck_events[node].set()
 
     def is_cut(self, source: NodeId, target: NodeId) -> bool:
-        """Whether nothing gets through a link."""
+        """Return whether a link is cut."""
         return self.faults[source].cuts(target, steady_ticks())
 
-    async def connect(self, way: Way) -> _End | None:
-        """A connection to the node where the link leads; None if it is down."""
-        address, end = self._peers[way[1]], _End(self, (way[1], way[0]))
+    async def connect(self, route: Route) -> _Endpoint | None:
+        """Connect to the target node of a link. Return None if it is down."""
+        source, target = route
+        address = self._peers[target]
+        endpoint = _Endpoint(self, (target, source))
         try:
             async with asyncio.timeout(CONNECT_S):
-                await asyncio.get_running_loop().create_connection(lambda: end, address.host, address.port)
+                await asyncio.get_running_loop().create_connection(lambda: endpoint, address.host, address.port)
         except (OSError, TimeoutError):
-            self.doubt(way[1])
+            self.recheck(target)
             return None
-        return end
+        return endpoint
+
+    def _routes_to(self, node: NodeId) -> list[Route]:
+        return [(source, target) for source, target in self._links if target == node]
 
     async def _watch(self, node: NodeId) -> None:
+        """Run `_follow`, and restart it after a temporary lack of file descriptors or memory."""
         while True:
             try:
                 await self._follow(node)
             except OSError as error:
                 if error.errno not in SHORTAGES:
                     raise
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
 
     async def _follow(self, node: NodeId) -> None:
-        """Open the links to a node when it comes, and close them when it goes."""
-        ways = [way for way in self._links if way[1] == node]
+        """Open the links to a node whenever it starts listening, and close them when it stops."""
+        routes = self._routes_to(node)
         while True:
             while not await listens(self._peers[node]):
-                for way in ways:
-                    if server := self._servers.pop(way, None):
-                        server.close()
-                await asyncio.sleep(LOOK_S)
-            self._doubts[node].clear()
-            closed = [way for way in ways if way not in self._servers]
-            self.starts[node] += closed == ways
-            for way in closed:
-                await self._open(way)
-            await self._doubts[node].wait()
+                for route in routes:
+                    if listener := self._listeners.pop(route, None):
+                        listener.close()
+                await asyncio.sleep(POLL_S)
+            self._recheck_events[node].clear()
+            closed = [route for route in routes if route not in self._listeners]
+            if closed == routes:
+                self.starts[node] += 1
+            for route in closed:
+                await self._open_link(route)
+            await self._recheck_events[node].wait()
 
-    async def _open(self, way: Way) -> None:
-        self._servers[way] = await Listener.bind(self._links[way].host, self._links[way].port, lambda: _Caller(self, way))
+    async def _open_link(self, route: Route) -> None:
+        address = self._links[route]
+        self._listeners[route] = await Listener.bind(address.host, address.port, lambda: _CallerEndpoint(self, route))
 
 
 def is_in_socket_table(address: Address) -> bool:
-    """Whether `listens` can answer for this address without connecting to it."""
-    return address.host == "127.0.0.1" and os.path.exists(_SOCKETS[0])
+    """Return whether `is_listening` can check this address without connecting to it."""
+    return address.host == "127.0.0.1" and os.path.exists(_SOCKET_TABLES[0])
 
 
 async def listens(address: Address) -> bool:
-    """Whether a program accepts connections there. On this machine, Linux tells; elsewhere a connection has to be tried.
+    """Return whether a program is listening at an address.
 
-    Raises: OSError where the system has no descriptor or memory for that.
+    For a local address on Linux this reads the kernel's socket table. Otherwise it has to try a connection.
+
+    Raises: OSError if the system is out of file descriptors or memory.
     """
     if is_in_socket_table(address):
-        listening = re.compile(rb":%04X [0-9A-F]+:0000 0A " % address.port)
-        return any(listening.search(Path(table).read_bytes()) for table in _SOCKETS if os.path.exists(table))
+        listening = re.compile(rb":%04X [0-9A-F]+:0000 0A " % address.port)  # 0A is the state LISTEN
+        return any(listening.search(Path(table).read_bytes()) for table in _SOCKET_TABLES if os.path.exists(table))
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(address.host, address.port)
@@ -169,40 +189,42 @@ async def listens(address: Address) -> bool:
     return True
 
 
-class _End(asyncio.Protocol):
-    """One end of a connection that passes through here: that of the node `way[0]`."""
+class _Endpoint(asyncio.Protocol):
+    """The relay's socket to one node, which is the source of `route`."""
 
-    wire: asyncio.Transport
+    transport: asyncio.Transport
 
-    def __init__(self, relay: Relay, way: Way) -> None:
-        self.stream: _Stream | None = None  # what this node says, to the other end
-        self.back: _Stream | None = None
+    def __init__(self, relay: Relay, route: Route) -> None:
+        self.stream: _Stream | None = None  # from this node to the other one
+        self.reverse_stream: _Stream | None = None  # from the other node to this one
         self._relay = relay
-        self._way = way
-        self._early = b""  # what arrived before there was another end: some versions of asyncio read in spite of the pause
+        self._route = route
+        self._early_data = b""  # received before `join`: some versions of asyncio read despite the pause
         self._has_ended = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.wire = cast("asyncio.Transport", transport)
-        self.wire.pause_reading()
+        self.transport = cast("asyncio.Transport", transport)
+        self.transport.pause_reading()
 
-    def link(self, other: _End) -> None:
-        """Begin to pass on what either node says."""
-        self.stream = other.back = _Stream(self._relay, self._way, self.wire, other.wire)
-        other.stream = self.back = _Stream(self._relay, other._way, other.wire, self.wire)
-        self.stream.reverse, self.back.reverse = self.back, self.stream
-        for end in (self, other):
-            assert end.stream is not None
-            end.stream.push(end._early)
-            if end._has_ended:
-                end.stream.end()
+    def join(self, other: _Endpoint) -> None:
+        """Start forwarding in both directions between this endpoint and another."""
+        forward = _Stream(self._relay, self._route, self.transport, other.transport)
+        backward = _Stream(self._relay, other._route, other.transport, self.transport)
+        forward.reverse = backward
+        backward.reverse = forward
+        self.stream = other.reverse_stream = forward
+        other.stream = self.reverse_stream = backward
+        for endpoint, stream in ((self, forward), (other, backward)):
+            stream.push(endpoint._early_data)
+            if endpoint._has_ended:
+                stream.end()
 
     def data_received(self, data: bytes) -> None:
         if self.stream is not None:
             self.stream.push(data)
             return
-        self._early += data
-        self.wire.pause_reading()
+        self._early_data += data
+        self.transport.pause_reading()
 
     def eof_received(self) -> bool:
         self._has_ended = True
@@ -211,113 +233,119 @@ class _End(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._relay.doubt(self._way[0])
-        if self.stream is not None and self.back is not None:
-            self.back.drop()
+        node, _ = self._route
+        self._relay.recheck(node)
+        if self.stream is not None and self.reverse_stream is not None:
+            self.reverse_stream.drop()
             self.stream.end()
 
     def pause_writing(self) -> None:
-        if self.back is not None:
-            self.back.choke(True)
+        if self.reverse_stream is not None:
+            self.reverse_stream.set_blocked(True)
 
     def resume_writing(self) -> None:
-        if self.back is not None:
-            self.back.choke(False)
+        if self.reverse_stream is not None:
+            self.reverse_stream.set_blocked(False)
 
 
-class _Caller(_End):
-    """The end of the node that opened the connection."""
+class _CallerEndpoint(_Endpoint):
+    """The endpoint of the node that opened the connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self._relay.spawn(self._connect())
 
     async def _connect(self) -> None:
-        source, target = self._way
+        source, target = self._route
         while self._relay.is_cut(source, target) or self._relay.is_cut(target, source):
-            await asyncio.sleep(LOOK_S)  # the first packet of a connection does not get through either
-        other = await self._relay.connect(self._way)
+            await asyncio.sleep(POLL_S)  # a cut blocks the TCP handshake too
+        other = await self._relay.connect(self._route)
         if other is not None:
-            self.link(other)
+            self.join(other)
             return
-        # Reset, not closed: the other node would have refused.
+        # Reset the connection instead of closing it, since the other node would have refused it.
+        no_linger = struct.pack("ii", 1, 0)  # on, with a timeout of 0 seconds
         with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
-            self.wire.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        self.wire.abort()
+            self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
+        self.transport.abort()
 
 
 class _Stream:
-    """One direction of a connection: passes on what `source` says, as the faults of the link allow."""
+    """One direction of a connection: forwards data from `source` to `target`, as the faults of the link allow."""
 
     reverse: _Stream
 
-    def __init__(self, relay: Relay, way: Way, source: asyncio.Transport, target: asyncio.Transport) -> None:
+    def __init__(self, relay: Relay, route: Route, source: asyncio.Transport, target: asyncio.Transport) -> None:
         self._relay = relay
-        self._way = way
-        self._faults = relay.faults[way[0]]
+        self._route = route
+        self._faults = relay.faults[route[0]]
         self._source = source
         self._target = target
-        self._gate = RateGate(relay.bottlenecks[way], target, self)
-        self._pieces = Pieces()
-        self._waiting = deque[Piece]()  # not on its way yet
-        self._delayed = DelayQueue(self.resume)  # on its way
-        self._is_choked = False  # by the other node
-        self._is_throttled = False  # by the rate of the link
+        self._gate = RateGate(relay.bottlenecks[route], target, self)
+        self._splitter = Pieces()
+        self._waiting = deque[Piece]()  # received, but not yet checked against the faults
+        self._delayed = DelayQueue(self.resume)  # waiting for its delay to pass
+        self._is_blocked = False  # the target node reads too slowly
+        self._is_throttled = False  # the link's rate limit is reached
         self._is_ending = False
         relay.streams.add(self)
 
     def push(self, data: bytes) -> None:
-        """The node has said something."""
-        traffic, before = self._relay.traffic[self._way], self._pieces.count
-        self._waiting.extend(self._pieces.split(data, wait=self._faults.disturbs(self._way[1])))
-        traffic[0] += self._pieces.count - before
-        traffic[1] += len(data)
+        """Count and forward data from the source node."""
+        _, target = self._route
+        count_before = self._splitter.count
+        self._waiting.extend(self._splitter.split(data, wait=self._faults.disturbs(target)))
+        traffic = self._relay.traffic[self._route]
+        traffic.messages += self._splitter.count - count_before
+        traffic.bytes += len(data)
         self.resume()
 
     def end(self) -> None:
-        """The node says no more."""
+        """Forward the source node's EOF after the remaining data."""
         self._is_ending = True
         self.resume()
 
     def drop(self) -> None:
-        """Nobody is left to listen."""
+        """Discard all data, because the target has closed."""
         self._relay.streams.discard(self)
         self._waiting.clear()
         self._delayed.clear()
         self._gate.drop()
 
-    def choke(self, is_choked: bool) -> None:
-        """Whether the other node reads more slowly than this one writes."""
-        self._is_choked = is_choked
+    def set_blocked(self, is_blocked: bool) -> None:
+        """Pause or resume reading from the source, according to whether the target's write buffer is full."""
+        self._is_blocked = is_blocked
         self.resume()
 
     def pause_writing(self) -> None:
-        """The link is too narrow for more."""
+        """Pause, because the link's rate limit is reached."""
         self._is_throttled = True
         self.resume()
 
     def resume_writing(self) -> None:
-        """The link has room again."""
+        """Resume, because the link has capacity again."""
         self._is_throttled = False
         self.resume()
 
     def resume(self) -> None:
-        """Pass on what no fault holds back any more."""
+        """Forward whatever no fault holds back, and pause or resume reading from the source."""
         if self._target.is_closing():
             self.drop()
             return
-        now, target = steady_ticks(), self._way[1]
+        now = steady_ticks()
+        _, target = self._route
         is_cut = self._faults.active and self._faults.cuts(target, now)
         if not is_cut:
-            if (self._is_ending or not self._faults.disturbs(target)) and (rest := self._pieces.flush()):
-                self._waiting.append((rest, False))
+            needs_whole_lines = not self._is_ending and self._faults.disturbs(target)
+            if not needs_whole_lines and (partial_line := self._splitter.flush()):
+                self._waiting.append((partial_line, False))
             while self._waiting:
-                piece, is_whole = self._waiting.popleft()
+                chunk, is_whole = self._waiting.popleft()
                 for delay in self._faults.plan(target, now, is_whole=is_whole):
-                    self._delayed.put(now + delay, piece)
-        for piece in self._delayed.take_due(now):
-            self._gate.write(piece)
-        if is_cut or self._is_choked or self._is_throttled or self._delayed.size > MAX_HELD:
+                    self._delayed.put(now + delay, chunk)
+        for chunk in self._delayed.take_due(now):
+            self._gate.write(chunk)
+        if is_cut or self._is_blocked or self._is_throttled or self._delayed.size > MAX_DELAYED:
             self._source.pause_reading()
         elif self._is_ending and not self._delayed and not self._gate.waiting():
             self._finish()
@@ -325,11 +353,12 @@ class _Stream:
             self._source.resume_reading()
 
     def _finish(self) -> None:
-        """Pass on the end. If the node is gone, or the other one has ended too, the connection is over."""
-        is_first, streams = self in self._relay.streams, self._relay.streams
+        """Forward the EOF. Close the connection if the source is gone or the other direction has ended too."""
+        streams = self._relay.streams
+        is_first_call = self in streams
         streams.discard(self)
         if self._source.is_closing() or self.reverse not in streams:
             self._target.close()
-        elif is_first:
-            with contextlib.suppress(OSError):  # a node that hung up meanwhile is told by connection_lost
+        elif is_first_call:
+            with contextlib.suppress(OSError):  # if the node is gone, connection_lost follows
                 self._target.write_eof()

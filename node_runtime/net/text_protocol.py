@@ -1,8 +1,8 @@
-"""One conversation in the seed's text protocol: `client/id{2}/timestamp{368186}/message{…}` -> `committed` | `sleep`.
+"""The handler for the legacy text protocol: `client/id{2}/timestamp{368186}/message{…}` -> `committed` | `sleep`.
 
-There is no framing: one `recv` is one message. The seed's client sends, waits for the answer, and sends the same
-bytes again after `sleep`. So one message is under way at a time, an answer is sent only to a request, and bytes
-that come again after `sleep` are the same message with the same number: it is never doubled (promise 2).
+The protocol has no framing: one `recv` is one message. A legacy client sends a message, waits for the reply, and sends the same
+bytes again after `sleep`. So only one message is in flight at a time, and a reply is sent only in response to a request. Bytes
+that are repeated after `sleep` count as the same message with the same number, so it is never written twice (promise 2).
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ _BODY_STARTS = b"}/message{"
 
 
 def read_time(text: str) -> int:
-    """The sort key of a timestamp, which may be a decimal: its whole part.
+    """Return the sort key of a timestamp, which is its integer part.
 
-    Raises: ClientProtocolError for what is no number from 0 to MAX_TIME: NaN, infinities, a sign (rule 50).
+    Raises: ClientProtocolError unless it is a number from 0 to MAX_TIME; NaN, infinities and signs are invalid (invariant 50).
     """
     match = _NUMBER.match(text)
     if match is not None and text.isascii():
@@ -39,63 +39,70 @@ def read_time(text: str) -> int:
 
 
 def read_text_message(data: bytes) -> tuple[int, str]:
-    """The time and the body of one message.
+    """Parse one message. Return its time and its body.
 
     Raises: ClientProtocolError.
     """
     match = _MESSAGE.match(data)
     if match is None:
-        takes = "must be client/id{…}/timestamp{…}/message{…}"
-        raise ClientProtocolError("garbage", f"not a message of the text protocol: {takes}", close=True)
+        expected = "must be client/id{…}/timestamp{…}/message{…}"
+        raise ClientProtocolError("garbage", f"not a message of the text protocol: {expected}", close=True)
     try:
-        stamp, body = match[1].decode("ascii"), match[2].decode()
+        timestamp = match[1].decode("ascii")
+        body = match[2].decode()
     except UnicodeDecodeError:
         raise ClientProtocolError("bad_text", "message: not UTF-8", close=True) from None
-    fault = text_fault(body)
-    if fault is not None:
-        raise ClientProtocolError("bad_text", f"message: {fault}", close=True)
-    return read_time(stamp), body
+    problem = text_fault(body)
+    if problem is not None:
+        raise ClientProtocolError("bad_text", f"message: {problem}", close=True)
+    return read_time(timestamp), body
 
 
 def split_message(data: bytes) -> tuple[bytes, bytes] | None:
-    """The first message of `data` and what follows it, or None while its end is missing."""
+    """Return the first message of `data` and the bytes after it, or None if the message is incomplete."""
     boundary = _BOUNDARY.search(data)
     if boundary is not None:
         return data[: boundary.start() + 1], data[boundary.end() :]
-    piece = data.rstrip()
-    is_whole = piece.endswith(b"}") and _BODY_STARTS in piece
-    return (piece, b"") if is_whole or b"\n" in data else None
+    request = data.rstrip()
+    is_complete = request.endswith(b"}") and _BODY_STARTS in request
+    if is_complete or b"\n" in data:
+        return request, b""
+    return None
 
 
 class TextTalk:
-    """See `Talk`. A session is `<name>-<n>`; a new one starts where a message was given up by its client."""
+    """The `ProtocolHandler` for the text protocol.
 
-    def __init__(self, name: str, node: NodeId, port: NodePort, sink: Sink) -> None:
-        self._names = (f"{name}.{number}" for number in itertools.count(1))
+    The first session is called `name`. Whenever the client abandons a message, a new session `<name>.<n>` starts.
+    """
+
+    def __init__(self, name: str, node: NodeId, backend: NodePort, sink: Sink) -> None:
+        self._session_names = (f"{name}.{number}" for number in itertools.count(1))
         self._session = name
         self._seq = 0
         self._node = node
-        self._port = port
+        self._backend = backend
         self._sink = sink
-        self._bytes = b""  # the last message that was submitted and not answered `committed`
+        self._request = b""  # the last message that was submitted and not answered `committed`
         self._message: Message | None = None
-        self.added = self.overhead = 0
-        self._is_asked = False  # its answer is owed to the client
+        self.added = 0
+        self.overhead = 0
+        self._owes_reply = False  # the client is waiting for the reply to that message
         self.rest = Rest.HALF
-        self.is_let_in = True  # it has no token, and is refused where one is wanted
-        self._is_done = False  # it was committed after the client had heard `sleep`
+        self.is_let_in = True  # this protocol has no token, so the connection refuses it where one is required
+        self._is_committed = False  # the message was committed after the client had been told `sleep`
 
     def feed(self, data: bytes, most: int = SLICE) -> bytes:
-        """Work on one message after the other, as long as none is under way."""
-        data = self._work(data, most)
-        if self._is_asked:
+        """Process messages one by one until one is in flight. Return the remaining bytes."""
+        data = self._process(data, most)
+        if self._owes_reply:
             self.rest = Rest.LATER
         return data
 
-    def _work(self, data: bytes, most: int) -> bytes:
+    def _process(self, data: bytes, limit: int) -> bytes:
         self.rest = Rest.HALF
-        for _ in range(most):
-            if self._is_asked:
+        for _ in range(limit):
+            if self._owes_reply:
                 return data
             data = data.lstrip()
             parts = split_message(data)
@@ -104,9 +111,9 @@ class TextTalk:
                     self._refuse(ClientProtocolError("too_long", f"a message is longer than {MAX_LINE} bytes", close=True))
                     return b""
                 return data
-            piece, data = parts
+            request, data = parts
             try:
-                self._take(piece)
+                self._handle_request(request)
             except ClientProtocolError as error:
                 self._refuse(error)
                 return b""
@@ -114,29 +121,31 @@ class TextTalk:
         return data
 
     def end(self, data: bytes) -> bytes:
-        """A message that is cut short is dropped: its end is unknown."""
-        return data if self._is_asked else b""
+        """Drop an incomplete last message, since its end is unknown."""
+        return data if self._owes_reply else b""
 
     def is_waiting(self) -> bool:
         """See `Talk`."""
-        return self._is_asked
+        return self._owes_reply
 
     def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
         """See `Replies`."""
-        if self._message is None or session != self._session or all(row[0] != self._seq for row in rows):
+        if self._message is None or session != self._session:
+            return
+        if not any(seq == self._seq for seq, _, _ in rows):
             return
         self.added += 1
-        if self._is_asked:
+        if self._owes_reply:
             self._answer_committed()
             self._sink.again()
         else:
-            self._is_done = True
+            self._is_committed = True
 
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
         """See `Replies`. The message may still be decided, so its bytes are kept."""
-        if not self._is_asked or session != self._session or seq != self._seq:
+        if not self._owes_reply or session != self._session or seq != self._seq:
             return
-        self._is_asked = False
+        self._owes_reply = False
         self.overhead += 1
         if retry:
             self._sink.reply("sleep")
@@ -144,37 +153,41 @@ class TextTalk:
         else:
             self._refuse(ClientProtocolError(code, text, close=True))
 
-    def _take(self, piece: bytes) -> None:
-        time, body = read_text_message(piece)
-        is_again = self._message is not None and piece == self._bytes
-        if not body or (is_again and self._is_done) or not (self._port.has_leader() and self._port.can_take()):
+    def _handle_request(self, request: bytes) -> None:
+        time, body = read_text_message(request)
+        is_retry = self._message is not None and request == self._request
+        if is_retry and self._is_committed:
             self.overhead += 1
-            if is_again and self._is_done:
-                self._answer_committed()
-            elif body:
-                self._sink.reply("sleep")
+            self._answer_committed()
             return
-        if not is_again:
+        if not body:
+            self.overhead += 1
+            return
+        if not self._backend.has_leader() or not self._backend.can_take():
+            self.overhead += 1
+            self._sink.reply("sleep")
+            return
+        if not is_retry:
             self._new_message(time, body)
-            self._bytes = piece
+            self._request = request
         assert self._message is not None
-        self._is_asked = True
-        self._port.submit([self._message], self)
+        self._owes_reply = True
+        self._backend.submit([self._message], self)
 
     def _new_message(self, time: int, body: str) -> None:
-        if self._message is not None:  # given up by the client, its fate unknown: nothing may wait for it
-            self._session = next(self._names)
+        if self._message is not None:  # abandoned with an unknown outcome, so later messages must not wait for it
+            self._session = next(self._session_names)
             self._seq = 0
         self._seq += 1
-        self._is_done = False
+        self._is_committed = False
         self._message = Message(time, self._node, self._session, self._seq, render_block(self._node, body))
 
     def _answer_committed(self) -> None:
-        self._is_asked = False
+        self._owes_reply = False
         self._message = None
-        self._bytes = b""
+        self._request = b""
         self._sink.reply("committed")
 
     def _refuse(self, error: ClientProtocolError) -> None:
-        self._port.on_refused("client", error.code)
+        self._backend.on_refused("client", error.code)
         self._sink.refuse(f"error: {error}\n")

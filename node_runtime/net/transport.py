@@ -1,7 +1,7 @@
-"""Frames between the nodes over TCP: a node writes to the connections that it opens to the others (`peer_link`), and reads
-from those that they open (`peers`).
+"""Sends frames between nodes over TCP.
 
-Nothing here blocks, and delivery is not guaranteed: messages to a peer that is not connected or does not read are dropped.
+A node writes to the connections that it opens (`peer_link`), and reads from those that its peers open (`peers`). Nothing here
+blocks, and delivery is not guaranteed: messages to a peer that is not connected or does not read are dropped.
 """
 
 from __future__ import annotations
@@ -19,12 +19,16 @@ from node_runtime.tls import client_context
 
 __all__ = ["LinkState", "PeerEvents", "Transport"]
 
-SWEEP_SECONDS = 1.0  # deadlines count sweeps, not time: a node that was stopped for an hour sees one late sweep
+SWEEP_SECONDS = 1.0  # deadlines are counted in sweeps, so that an hour's pause of the process counts as one second
 
 
 @dataclass(frozen=True, slots=True)
 class LinkState:
-    """The state of the link to one peer. Counters are frames since the start; `queued` is bytes not yet taken by the kernel."""
+    """The state of the link to one peer.
+
+    `sent`, `received` and `dropped` count frames since the start. `queued` is the number of bytes not yet accepted by the
+    kernel.
+    """
 
     connected: bool
     inbound: int
@@ -42,52 +46,55 @@ class Transport:
     def __init__(
         self, config: NodeConfig, events: PeerEvents, *, journal: bytes = ANY_JOURNAL, sweep_seconds: float = SWEEP_SECONDS
     ) -> None:
-        """`journal` is that of this node: whoever dials it is told."""
-        self._me, self._tag = config.node, config.cluster_tag
+        """`journal` is the id of this node's journal, which is sent to every peer that connects."""
+        self._me = config.node
+        self._tag = config.cluster_tag
         self._config = config
         self._sweep_seconds = sweep_seconds
-        self._reports = Reports(events)
-        self._passes = Passes(config.cluster)
-        self._port = PeerPort(config, events, self._reports, self._passes, journal)
+        self._reporter = Reports(events)
+        self._certificates = Passes(config.cluster)
+        self._server = PeerPort(config, events, self._reporter, self._certificates, journal)
         tls = None if config.tls is None else client_context(config.tls.ca, config.tls)
-        self.dirty: list[Outbound] = []  # those with something to write wait for the next flush here
-        self._context = LinkContext(self._tag, self._me, self._reports, self._passes, tls, self.dirty, self._port.early)
+        self.dirty: list[Outbound] = []  # connections with frames for the next flush
+        self._context = LinkContext(
+            self._tag, self._me, self._reporter, self._certificates, tls, self.dirty, self._server.early
+        )
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
-        self._sweeper: asyncio.TimerHandle | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
 
     async def start(self) -> None:
-        """Listen, and connect to every peer from now on.
+        """Start listening, and start connecting to every peer.
 
-        Raises: OSError when the port cannot be had.
+        Raises: OSError if the port cannot be bound.
         """
         self._loop = asyncio.get_running_loop()
-        await self._port.start()
-        self._sweeper = self._loop.call_later(self._sweep_seconds, self._sweep)
+        await self._server.start()
+        self._sweep_timer = self._loop.call_later(self._sweep_seconds, self._sweep)
         for link in self._links.values():
-            self._keep(link)
+            self._start_link(link)
 
     def _new_link(self, peer: NodeId, address: Address) -> PeerLink:
         return PeerLink(self._context, peer, address)
 
-    def _keep(self, link: PeerLink) -> None:
+    def _start_link(self, link: PeerLink) -> None:
         task = self._loop.create_task(link.keep(), name=f"dial {link.peer}")
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
         self._tasks.append(task)
 
     def connect(self, addresses: Mapping[NodeId, Address], journals: Mapping[NodeId, bytes] | None = None) -> None:
-        """Keep a link to each of these nodes too. Where the configuration has another address, that one is tried first.
+        """Add links to these nodes. If the configuration has a different address for a node, that one is tried first.
 
-        `journals` says who has each seat now: a former node that still runs there is passed over.
+        `journals` has the journal id of each current member, so that a replaced node that is still running can be skipped.
         """
-        self._port.meet(addresses)
+        self._server.meet(addresses)
         for peer, address in sorted(addresses.items()):
             if peer in self._links:
-                usual = self._config.peers.get(peer, address)
-                self._links[peer].addresses = (address,) if usual == address else (usual, address)
+                configured = self._config.peers.get(peer, address)
+                self._links[peer].addresses = (address,) if configured == address else (configured, address)
             elif peer != self._me:
                 self._links[peer] = self._new_link(peer, address)
-                self._keep(self._links[peer])
+                self._start_link(self._links[peer])
         for peer, journal in (journals or {}).items():
             if peer in self._links:
                 self._links[peer].expect(journal)
@@ -109,22 +116,23 @@ class Transport:
                 link.connections[bulk].put(data)
 
     def flush(self) -> None:
-        """Write what was queued: one write for each connection."""
+        """Send the queued messages, in one write per connection."""
         for connection in self.dirty:
             connection.flush()
         self.dirty.clear()
 
     def level_of(self, peer: NodeId) -> int:
-        """The highest level of the log that a peer can follow, as its welcome said."""
+        """Return the highest level of the log that a peer can follow, according to its reply to the hello."""
         return self._links[peer].level
 
     def links(self) -> dict[NodeId, LinkState]:
-        """The state of the link to each peer."""
-        claims, received = self._port.claims(), self._port.received
+        """Return the state of the link to each peer."""
+        inbound = self._server.claims()
+        received = self._server.received
         return {
             peer: LinkState(
                 connected=link.is_up,
-                inbound=claims[peer],
+                inbound=inbound[peer],
                 queued=link.queued(),
                 sent=link.sent,
                 received=received[peer],
@@ -137,37 +145,37 @@ class Transport:
 
     @property
     def unspoken(self) -> Mapping[NodeId, str]:
-        """The nodes that have no version of the protocol in common with this one, and what to do about it."""
-        return self._port.unspoken
+        """The nodes that share no protocol version with this one, each with advice for the operator."""
+        return self._server.unspoken
 
     def expel(self, keys: frozenset[bytes]) -> None:
-        """Have nothing to do any more with the holders of these public keys (SHA-256), who are no members any longer."""
-        if keys == self._passes.expelled:
+        """Disconnect and refuse the former members that have these public keys (given as SHA-256 digests)."""
+        if keys == self._certificates.expelled:
             return
-        self._passes.expelled = keys
-        self._port.recheck()
+        self._certificates.expelled = keys
+        self._server.recheck()
         for link in self._links.values():
             link.recheck()
 
     async def close(self) -> None:
-        """Send what the kernel takes at once, then close all connections."""
+        """Send what the kernel accepts immediately, then close all connections."""
         self.flush()
-        self._reports.close()
-        if self._sweeper is not None:
-            self._sweeper.cancel()
+        self._reporter.close()
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for link in self._links.values():
             link.hang_up()
-        self._port.close()
+        self._server.close()
 
     def _sweep(self) -> None:
-        self._sweeper = self._loop.call_later(self._sweep_seconds, self._sweep)
-        self._port.sweep()
+        self._sweep_timer = self._loop.call_later(self._sweep_seconds, self._sweep)
+        self._server.sweep()
         for link in self._links.values():
             link.sweep()
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._reports.broken(error, f"task {task.get_name()!r} failed")
+            self._reporter.broken(error, f"task {task.get_name()!r} failed")

@@ -110,7 +110,7 @@ async def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted
     async with OneNode(token_file=str(authority.token)) as node:
         reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
         writer.write(b"client/id{2}/timestamp{1}/message{x}")
-        assert (await reader.read()).startswith(b"error: this node lets nobody in without a token")
+        assert (await reader.read()).startswith(b"error: this node requires a token")
         writer.close()
         assert node.file == []
 

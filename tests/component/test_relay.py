@@ -101,7 +101,7 @@ async def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
             assert link.ends == 1
             writer.close()
             await eventually(lambda: not link.relay.streams)
-        assert link.relay.traffic[0, 1][1] == link.relay.traffic[1, 0][1] == len(data)
+        assert link.relay.traffic[0, 1].bytes == link.relay.traffic[1, 0].bytes == len(data)
 
 
 async def test_a_cut_holds_everything_back_until_it_is_healed():
@@ -158,7 +158,7 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         assert lines != sent
         assert (len(lines) - len(sent)) * {"drop": -1, "dup": 1, "reorder": 0}[kind] >= 0
         assert sorted(set(lines)) == sorted(sent) or kind == "drop"
-        assert link.relay.traffic[0, 1][0] == len(sent)
+        assert link.relay.traffic[0, 1].messages == len(sent)
 
 
 async def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
@@ -179,7 +179,7 @@ async def forth(link):
     """A connection, and its stream from node 0 to node 1."""
     _, writer = await link.call()
     await eventually(lambda: link.relay.streams)
-    return writer, next(stream for stream in link.relay.streams if stream._way == (0, 1))
+    return writer, next(stream for stream in link.relay.streams if stream._route == (0, 1))
 
 
 @pytest.mark.parametrize(("waiting", "reads"), [(500_000, True), (700_000, False)])
@@ -199,7 +199,7 @@ async def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_re
     async with Link() as link, link.node():
         writer, stream = await forth(link)
         link.fault("rate", 0, 1, amount=8)
-        stream.choke(True)
+        stream.set_blocked(True)
         stream.push(b"y")
         await eventually(lambda: link.heard == b"y")
         assert not stream._source.is_reading()

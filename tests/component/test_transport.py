@@ -222,7 +222,7 @@ async def test_a_slow_reader_is_not_disconnected():
             events = asyncio.get_running_loop()
             connection, bulk = await dialled_by(one, slow)
             link = one.transport._links[1]
-            link.connections[0]._wire.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
+            link.connections[0]._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
             one.say(1, *[big(1_000_000)] * 3)
             for _ in range(2 * STALLED_SWEEPS):

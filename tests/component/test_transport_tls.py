@@ -208,5 +208,5 @@ class Clogged:
 
 async def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too():
     connection = Outbound(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
-    connection._wire = cast(Any, Clogged())
+    connection._transport = cast(Any, Clogged())
     assert [connection.is_stalled() for _ in range(STALLED_SWEEPS)] == [False] * (STALLED_SWEEPS - 1) + [True]

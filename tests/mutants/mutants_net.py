@@ -1,4 +1,4 @@
-"""Rules 61 to 63, 69, 70, 85 to 89, 113 and 114 switched off: flow control, fairness, the vote log, who gets in, reads."""
+"""Mutants for invariants 61 to 63, 69, 70, 85 to 89, 113 and 114: flow control, fairness, the vote log, access and reads."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ MUTANTS = (
         "a former node is taken for its successor",
         "88",
         "net/peer_link.py",
-        "            if self._is_former(journal):\n",
+        "            if self._is_replaced(journal):\n",
         "            if False:\n",
         (TRANSPORT,),
     ),
@@ -93,7 +93,7 @@ MUTANTS = (
         "requests that add no message are not rate-limited",
         "61",
         "net/client_connection.py",
-        "        return overhead - self._forgiven > FREE_BURST\n",
+        "        return overhead - self._forgiven_overhead > FREE_BURST\n",
         "        return False\n",
         (GATEWAY,),
     ),
@@ -110,7 +110,7 @@ MUTANTS = (
         "61",
         "net/pacing.py",
         "call_later(pause, self._end_pause)",
-        "call_later(least, self._end_pause)",
+        "call_later(_MIN_SHARED_PAUSE_S, self._end_pause)",
         ("tests/component/test_pacing.py",),
     ),
     Mutant(
@@ -125,7 +125,7 @@ MUTANTS = (
         "nobody makes room for a new connection",
         "52",
         "net/gateway.py",
-        "and not self._dismiss_one():",
+        "and not self._evict_idle_connection():",
         "or False:",
         (GATEWAY,),
     ),
@@ -141,8 +141,8 @@ MUTANTS = (
         "one connection a message counts as a flood",
         "61",
         "net/gateway.py",
-        "self._useless += not connection.was_useful()",
-        "self._useless += 1",
+        "if not connection.was_useful():",
+        "if True:",
         (GATEWAY,),
     ),
     Mutant(
@@ -229,11 +229,11 @@ MUTANTS = (
         "a certificate speaks for any node",
         "86",
         "net/peers.py",
-        'if (who.cluster, who.role, who.id) != (self.cluster, "node", node):',
+        'if (owner.cluster, owner.role, owner.id) != (self.cluster, "node", node):',
         "if False:",
         (TLS,),
     ),
-    Mutant("former members get in", "86", "net/peers.py", "if who.key in self.expelled:", "if False:", (TLS,)),
+    Mutant("former members get in", "86", "net/peers.py", "if owner.key in self.expelled:", "if False:", (TLS,)),
     Mutant(
         "any token will do",
         "87",
@@ -264,8 +264,8 @@ MUTANTS = (
         "rate-limited requests are outside the budget",
         "52",
         "net/client_connection.py",
-        "            self._set_inbox(self._inbox)\n            self._wait_for_turn()\n",
-        "            self._wait_for_turn()\n",
+        "            self._set_inbox(self._inbox)\n            self._join_pacer_queue()\n",
+        "            self._join_pacer_queue()\n",
         (GATEWAY,),
     ),
     Mutant(
@@ -280,8 +280,8 @@ MUTANTS = (
         "a refused version is not named",
         "89",
         "net/peers.py",
-        "self._port.unspoken[self.sender] = str(error)",
-        'self._port.unspoken[self.sender] = ""',
+        "self._server.unspoken[self.sender] = str(error)",
+        'self._server.unspoken[self.sender] = ""',
         ("tests/component/test_transport_hostile.py",),
     ),
 )
