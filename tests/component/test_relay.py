@@ -156,8 +156,14 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         lines = bytes(link.heard).splitlines(keepends=True)
         assert set(lines) <= set(sent)
         assert lines != sent
-        assert (len(lines) - len(sent)) * {"drop": -1, "dup": 1, "reorder": 0}[kind] >= 0
-        assert sorted(set(lines)) == sorted(sent) or kind == "drop"
+        if kind == "drop":
+            assert 0 < len(lines) < len(sent)
+            assert lines == [line for line in sent if line in lines]
+        elif kind == "dup":
+            assert len(lines) > len(sent)
+            assert set(lines) == set(sent)
+        else:
+            assert sorted(lines) == sorted(sent)
         assert link.relay.traffic[0, 1].messages == len(sent)
 
 
