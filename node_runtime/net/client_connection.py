@@ -236,7 +236,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.write()
         return handler.overhead - overhead_before
 
-    def go_on(self) -> None:
+    def resume_input(self) -> None:
         """Resume reading an incomplete request, now that there is memory for it."""
         self._transition(ConnectionEvent.INPUT_PROCESSED)
         self._gateway.expect(self)

@@ -18,7 +18,7 @@ _SMALL_READ_SIZE = 4 * 1024  # while the budget is exceeded
 class InboxOwner(Protocol):
     """A connection with an inbox."""
 
-    def go_on(self) -> None:
+    def resume_input(self) -> None:
         """Resume reading an incomplete request."""
 
 
@@ -51,7 +51,7 @@ class Inboxes:
         if self.waiting and (self._exempt is None or self.held < INBOXES // 2):
             self._exempt = next(iter(self.waiting))
             del self.waiting[self._exempt]
-            asyncio.get_running_loop().call_soon(self._exempt.go_on)
+            asyncio.get_running_loop().call_soon(self._exempt.resume_input)
 
     def has_to_wait(self, client: InboxOwner) -> bool:
         """Return whether a client with an incomplete request must pause. If so, queue it for `resume_input`."""
