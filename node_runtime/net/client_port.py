@@ -10,6 +10,8 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.messages import Message, Row
 
+RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every report of no quorum
+
 
 class Rest(Enum):
     """What the input that a protocol handler has left unprocessed is waiting for."""

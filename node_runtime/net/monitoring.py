@@ -8,7 +8,7 @@ from __future__ import annotations
 import hmac
 import re
 
-from node_runtime.net.client_port import NodePort, Rest, Sink
+from node_runtime.net.client_port import RECOVER_HINT, NodePort, Rest, Sink
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.messages import Row
 from node_runtime.tls import monitoring_token
@@ -138,9 +138,17 @@ class MonitoringTalk:
         elif path == b"/metrics":
             self._finish(response(200, self._backend.metrics(), METRICS, has_body=has_body))
         else:
-            is_healthy, why = self._backend.health()
-            text = "healthy\n" if is_healthy else f"{why}\n"
-            self._finish(response(200 if is_healthy else 503, text, has_body=has_body))
+            status, text = self._check_health()
+            self._finish(response(status, text, has_body=has_body))
+
+    def _check_health(self) -> tuple[int, str]:
+        """Return the status code and the body for /health. The first line of the body is the verdict."""
+        is_healthy, why = self._backend.health()
+        if is_healthy:
+            return 200, "healthy\n"
+        if self._backend.outage():  # the problem is not a lack of quorum
+            return 503, f"{why}\n"
+        return 503, f"{why}\n{RECOVER_HINT}\n"
 
     def _refuse(self, status: int, code: str, why: str, extra_headers: str = "", *, has_body: bool = True) -> None:
         self._backend.on_refused("client", code)

@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Any
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import NodePort, Rest, Sink, check_cluster
+from node_runtime.net.client_port import RECOVER_HINT, NodePort, Rest, Sink, check_cluster
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.client_lines import (
     MAX_LINE,
@@ -233,6 +233,8 @@ class NativeTalk:
         """See `Replies`."""
         self.overhead += 1
         self._track_single()
+        if code == "no_quorum":
+            text = f"{text}. {RECOVER_HINT}"
         line = error_line(code, text, session=session, seq=seq, retry=retry, expected=expected)
         replies = self._sessions.get(session) or SessionReplies(session)
         for ready in replies.failed(seq, line, submitted=True):
@@ -351,7 +353,7 @@ class NativeTalk:
             )
         else:
             why = "this node cannot reach a majority to confirm it; try again, or use another node"
-            self._sink.reply(error_line("no_quorum", why, session=session, retry=True))
+            self._sink.reply(error_line("no_quorum", f"{why}. {RECOVER_HINT}", session=session, retry=True))
 
     def _submit(self) -> None:
         if self._unsubmitted:

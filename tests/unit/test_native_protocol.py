@@ -226,6 +226,7 @@ def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it():
     desk.asked[1](None)
     assert desk.replies[0] == {"ok": True, "session": "c2", "last_seq": 7}
     assert (desk.replies[1]["session"], desk.replies[1]["code"], desk.replies[1]["retry"]) == ("c3", "no_quorum", True)
+    assert "`votesync recover`" in desk.replies[1]["error"]
     assert not desk.talk.is_waiting()
 
 

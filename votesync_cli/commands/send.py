@@ -150,4 +150,5 @@ def _describe_position(ack: Mapping[str, Any]) -> str:
 
 def _describe_failure(ack: Mapping[str, Any]) -> str:
     code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
-    return f"not acknowledged{code}: {ack.get('error', 'no reason given')}"
+    reason = str(ack.get("error", "no reason given")).removesuffix(f". {RECOVER_HINT}")  # `receipts` prints the hint once
+    return f"not acknowledged{code}: {reason}"
