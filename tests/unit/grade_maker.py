@@ -1,4 +1,4 @@
-"""Made-up runs of a scenario, with the real report of `verify` on a file."""
+"""Builds fake runs of a grading scenario, with the real report of `verify` on their file."""
 
 from dataclasses import replace
 
@@ -13,9 +13,11 @@ SECOND = 1_000_000
 
 
 def sent(session, seq, at, answered=None, node=0):
-    """A message whose text is its number, sent and answered so many seconds after the start."""
-    ended = None if answered is None else int(answered * SECOND)
-    return TrialMessage(session, seq, 1000 + seq, str(seq), ((int(at * SECOND), node),), ended, None if ended is None else node)
+    """Return a message whose text is its number. `at` and `answered` are in seconds after the start."""
+    attempts = ((int(at * SECOND), node),)
+    if answered is None:
+        return TrialMessage(session, seq, 1000 + seq, str(seq), attempts, None, None)
+    return TrialMessage(session, seq, 1000 + seq, str(seq), attempts, int(answered * SECOND), node)
 
 
 def again(message, at, node):
@@ -24,29 +26,31 @@ def again(message, at, node):
 
 
 def block(message, node=0):
-    """A round with only this message."""
+    """Return the bytes of a round with only this message."""
     return native_block(node, message.session, message.time, message.text) + SEPARATOR
 
 
 def trial(directory, data, *messages):
-    """The run of a scenario that left this file."""
+    """Return a run of a scenario that sent these messages and left `data` in the file."""
     output = directory / "output.txt"
     output.write_bytes(data)
-    histories = [write_history(directory / f"{one}.jsonl", _history(one, messages)) for one in {m.session for m in messages}]
+    sessions = {message.session for message in messages}
+    histories = [write_history(directory / f"{session}.jsonl", _history(session, messages)) for session in sessions]
     report = check(output, Evidence(read_histories(histories) if histories else None))
     return Trial(messages, report=report, blocks=blocks_of(output), looks=2)
 
 
 def _history(session, messages):
     lines = [{"event": "begin", "session": session, "from": 1, "boot": "b", "mono": 0, "ts": 1.0, "exclusive": True}]
-    for one in messages:
-        if one.session == session:
-            about = {"session": session, "seq": one.seq}
-            first, *rest = one.sent
-            lines.append({"event": "invoke", **about, "time": one.time, "text": one.text, "node": first[1], "mono": first[0]})
-            lines += [
-                {"event": "resend", "session": session, "from": one.seq, "to": one.seq, "node": node, "mono": mono}
-                for mono, node in rest
-            ]
-            lines += [{"event": "ok", **about, "mono": one.answered}] if one.answered is not None else []
+    for message in messages:
+        if message.session != session:
+            continue
+        seq = message.seq
+        key = {"session": session, "seq": seq}
+        (mono, node), *resends = message.sent
+        lines.append({"event": "invoke", **key, "time": message.time, "text": message.text, "node": node, "mono": mono})
+        for mono, node in resends:
+            lines.append({"event": "resend", "session": session, "from": seq, "to": seq, "node": node, "mono": mono})
+        if message.answered is not None:
+            lines.append({"event": "ok", **key, "mono": message.answered})
     return [*lines, {"event": "done", "session": session, "mono": 0}]

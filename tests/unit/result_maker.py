@@ -1,4 +1,4 @@
-"""Sample results of every verb, without a clock or a cluster, so they are always the same."""
+"""Sample results of every command. They need no clock and no cluster, so they are always the same."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def _service(role: str, number: int, state: str = "running", code: int | None = 
     return Observed(name, role, number, state, health, pid=pid, exit_code=code, client_address=address)
 
 
-def _status(node: int, **more: Any) -> NodeStatus:
-    said = {
+def _status(node: int, **overrides: Any) -> NodeStatus:
+    status_fields = {
         "role": "follower",
         "term": 3,
         "leader": 1,
@@ -48,9 +48,9 @@ def _status(node: int, **more: Any) -> NodeStatus:
         "written": 187_220,
         "queue": node,
         "healthy": True,
-        **more,
+        **overrides,
     }
-    return NodeStatus(f"cluster_sync_{node + 1}", node, "running", said)
+    return NodeStatus(f"cluster_sync_{node + 1}", node, "running", status_fields)
 
 
 def _report(*verdicts: Verdict, notes: tuple[str, ...] = ()) -> Report:
@@ -99,49 +99,51 @@ BENCH: dict[str, Any] = {
 NEXT = "  votesync tail -f  watch the votes\n  votesync kill 4   break something"
 
 
-def _kept(day: int, *, latest: bool) -> Listed:
-    at = datetime(2026, 11, day, 3, 31, 7, tzinfo=UTC)
+def _recorded_run(day: int, *, latest: bool) -> Listed:
+    started = datetime(2026, 11, day, 3, 31, 7, tzinfo=UTC)
     path = Path(f"2026-11-{day}T03-31-07Z")
     missing = () if latest else ("the log of cluster_sync_3: no such file",)
-    end = at + timedelta(minutes=5)
-    run = Run(path, "lab", "local", 5, 5, at, end, end, False, 2939, 1204, missing=missing)
+    end = started + timedelta(minutes=5)
+    run = Run(path, "lab", "local", 5, 5, started, end, end, False, 2939, 1204, missing=missing)
     return Listed(run, "PASS" if latest else "", 4_200_000, latest)
 
 
 def _who() -> Answer:
     holder = {"round": 41, "turn": 2, "writer": 0, "attempt": 1}
-    leads = {"role": "leader", "term": 3, "holder": holder, "waiting": [2, 1]}
-    nodes = _status(0, queue=3), _status(1, queue=0, **leads), _status(2, queue=1200)
+    leader_fields = {"role": "leader", "term": 3, "holder": holder, "waiting": [2, 1]}
+    nodes = _status(0, queue=3), _status(1, queue=0, **leader_fields), _status(2, queue=1200)
     return who_writes(board("lab", nodes, Meter(), 0.0))
 
 
 def comparison() -> Comparison:
-    """Of two nodes, one of which answers too early."""
+    """Return a comparison of two implementations, one of which answers too early."""
 
     def played(scenario: str, **grades: Grade) -> Played:
-        shown = Story("message 3 of client c1 was answered, but the file does not have it")
-        found = {name.replace("_", "-"): grade for name, grade in grades.items()}
+        story = Story("message 3 of client c1 was answered, but the file does not have it")
+        by_promise = {name.replace("_", "-"): grade for name, grade in grades.items()}
         return Played(
             scenario,
             1,
             tuple(
-                PromiseGrade(promise, found.get(promise, Grade.UNTRIED), shown if found.get(promise) is Grade.BROKEN else None)
+                PromiseGrade(
+                    promise, by_promise.get(promise, Grade.UNTRIED), story if by_promise.get(promise) is Grade.BROKEN else None
+                )
                 for promise in PROMISES
             ),
         )
 
-    well = {"answered": Grade.KEPT, "no_loss": Grade.KEPT}
+    all_kept = {"answered": Grade.KEPT, "no_loss": Grade.KEPT}
     columns = (
         ContenderResult(
             Contender("votesync", None, "4 N a round"),
             Cost(500, 4.3, Spread(500, 9430, 30_000, 32_500), 0.999, 0.02),
-            (played("all-at-once", **well), played("dead-node", minority=Grade.KEPT, **well), Played("loss", 1, ())),
+            (played("all-at-once", **all_kept), played("dead-node", minority=Grade.KEPT, **all_kept), Played("loss", 1, ())),
         ),
         ContenderResult(
             Contender("naive", "python naive.py", "2 (N - 1)"),
             Cost(500, 8.0, Spread(500, 845, 7000, 8120), 0.995, 0.4),
             (
-                played("all-at-once", **well),
+                played("all-at-once", **all_kept),
                 played("dead-node", no_loss=Grade.BROKEN),
                 played("loss", answered=Grade.BROKEN),
             ),
@@ -151,18 +153,18 @@ def comparison() -> Comparison:
 
 
 def results() -> dict[str, Result]:
-    """Each under the name of its verb."""
+    """Return a sample result for each command, by the name of its snapshot."""
     nodes = tuple(_service("node", number) for number in range(3))
     clients = (_service("client", 0), _service("client", 1, "exited", 1))
     rule = {"kind": "delay", "from": [2], "to": [0, 1], "amount": 80, "jitter": 20, "left_ms": 12_000}
-    deed = Outcome(1, "delay 2 80 ± 20 ms", (2,), 10.0, 12.0, (1, 2))
-    said = f"lab: 5 nodes and 5 clients on the local engine, led by node 0.\nNext:\n{NEXT}"
+    outcome = Outcome(1, "delay 2 80 ± 20 ms", (2,), 10.0, 12.0, (1, 2))
+    up_text = f"lab: 5 nodes and 5 clients on the local engine, led by node 0.\nNext:\n{NEXT}"
     steps = [
         Operation("create", "cluster_sync_1", "node", "not created yet"),
         Operation("start", "client_1", "client", "exited"),
     ]
     return {
-        "up": Said("up", said, {}),
+        "up": Said("up", up_text, {}),
         "up_dry_run": up.planned("lab", "local", steps),
         "ps": ps.service_table("lab", "local", (*nodes, *clients)),
         "status": status.listing(
@@ -175,7 +177,7 @@ def results() -> dict[str, Result]:
             ),
         ),
         "wait": wait.client_summary(
-            [Observed(f"client_{n + 1}", "client", n, "exited", exit_code=n) for n in (0, 1)],
+            [Observed(f"client_{number + 1}", "client", number, "exited", exit_code=number) for number in (0, 1)],
             {"client_2": "no majority for 60 s"},
         ),
         "send": send.receipts(
@@ -204,7 +206,7 @@ def results() -> dict[str, Result]:
         "chaos": ChaosResult(
             7,
             60.0,
-            (deed,),
+            (outcome,),
             FACTS,
             ("shared_data/output.txt violates real-time.",),
             (),
@@ -216,9 +218,9 @@ def results() -> dict[str, Result]:
         ),
         "chaos_plan": Answer(("Seed 7: 5 faults.", schedule(draw(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []),
         "bench": bench_result("lab", 5, "turns", BENCH),
-        "runs": run_listing(".votesync/runs", (_kept(24, latest=False), _kept(25, latest=True))),
+        "runs": run_listing(".votesync/runs", (_recorded_run(24, latest=False), _recorded_run(25, latest=True))),
         "runs_show": details(
-            _kept(24, latest=False),
+            _recorded_run(24, latest=False),
             {"asked": {"nodes": 5, "faults": True}},
             {"verdict": "PASS", "by": "verify", "at": "2026-11-24T03:31Z"},
             ({"verb": "fault", "what": "cut 1 -> 3"},),

@@ -1,7 +1,7 @@
-"""A small fictitious cluster: consistent vote logs, exactly as `votelog.EVENTS` defines them, histories and a shared file.
+"""A small fake cluster that produces consistent vote logs (as `votelog.EVENTS` defines them), histories and a shared file.
 
-It decides nothing: a test calls `round`, `burst`, `kill`, `elect` and so on. Time is a counter in microseconds, so the same
-calls give the same bytes. Each node's wall clock may be wrong (`skew`, in seconds), as clocks are.
+It runs no protocol: a test scripts it by calling `round`, `kill`, `elect` and so on. Time is a counter in microseconds, so the
+same calls give the same bytes. Each node's wall clock can be off by its `skew`, in seconds.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from votesync_cli.commands.report import report_on
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.runs.case import Case
 from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Recording, read_recording
+from votesync_cli.votes.recording import Recording, add_histories, from_events, read_events
 
 EPOCH = 1_700_000_000  # Unix seconds at the zero of the clock
 
 
 @dataclass(slots=True)
 class Made:
-    """One round. `came` says how long after its `start` the leader had each yes, in that order."""
+    """A proposed round. `vote_times` has the microseconds after `start` at which each yes reached the leader, in order."""
 
     index: int
     digest: str
@@ -41,13 +41,19 @@ class Made:
 
 
 class RunMaker:
-    """The cluster, which has elected its `leader`. `now` is the monotonic clock, and `logs` what each node wrote."""
+    """A cluster that has already elected its `leader`. `now` is the monotonic clock; `logs` has the events of each node."""
 
     def __init__(self, nodes: int = 5, leader: int = 0, skew: Sequence[float] = ()) -> None:
-        self.nodes, self.leader, self.skew = nodes, leader, dict(enumerate(skew))
-        self.now, self.term, self.index, self.inherited = 1_000_000, 0, 0, 0
+        self.nodes = nodes
+        self.leader = leader
+        self.skew = dict(enumerate(skew))
+        self.now = 1_000_000
+        self.term = 0
+        self.index = 0
+        self.inherited = 0  # the offset from which the next leader checks the file
         self.logs: dict[int, list[Event]] = {node: [] for node in range(nodes)}
-        self.terms, self.last = dict.fromkeys(self.logs, 0), dict.fromkeys(self.logs, 0)
+        self.terms = dict.fromkeys(self.logs, 0)
+        self.last = dict.fromkeys(self.logs, 0)
         self.alive: set[int] = set()
         self.histories: dict[str, list[dict]] = {}
         self.file = bytearray()
@@ -63,43 +69,47 @@ class RunMaker:
         return EPOCH + self.now / 1e6
 
     def say(self, node: int, event: str, *, after: int = 0, at: int = 0, term: int | None = None, **fields: object) -> None:
-        """One event in a node's log, `after` some time has passed, or `at` another time than now."""
+        """Append an event to a node's log. `after` advances the clock first; `at` logs another time than now."""
         assert set(fields) <= set(EVENTS[event]), f"{event} has no field {set(fields) - set(EVENTS[event])}"
         self.now += after
-        mono = max([at or self.now, *(last["mono"] for last in self.logs[node][-1:])])
+        mono = at or self.now
+        if self.logs[node]:
+            mono = max(mono, self.logs[node][-1]["mono"])
         ts = round(EPOCH + mono / 1e6 + self.skew.get(node, 0.0), 6)
         head = {"ts": ts, "mono": mono, "node": node, "event": event, "term": self.terms[node] if term is None else term}
         self.logs[node].append(head | fields)
 
     def note(self, session: str, event: str, **fields: object) -> None:
-        """One line of a client's history."""
+        """Append an event to a client's history."""
         begin = {"event": "begin", "session": session, "from": 1, "to": 50, "boot": "made", "ts": self.ts, "mono": self.now}
         self.histories.setdefault(session, [begin]).append({"event": event, "session": session, **fields, "mono": self.now})
 
     # --- nodes ---
 
     def start(self, node: int) -> None:
-        """A node comes up with what its journal holds."""
+        """Start a node with the rounds that its journal holds."""
         self.alive.add(node)
-        self.now += 200 if self.term else 0
+        if self.term:
+            self.now += 200
         self.say(node, "start", version=1, cluster="made", nodes=self.nodes, pid=1, last=self.last[node], writer="turns")
         if self.leader in self.alive and self.terms[node] < self.term:
             self.terms[node] = self.term
             self.say(node, "follow", after=100, leader=self.leader)
 
     def kill(self, node: int) -> None:
-        """SIGKILL: the node says nothing more, the others lose it."""
+        """Kill a node as SIGKILL does: it logs nothing more, and the others log that their links to it are down."""
         self.alive.discard(node)
         for peer in sorted(self.alive):
             self.say(peer, "peer_down", after=200, peer=node, reason="connection lost")
 
     def elect(self, winner: int) -> None:
-        """Somebody that is up wins the next term, decides a no-op, and compares the file up to what it inherited."""
+        """Let a running node win the next term, decide a no-op, and check the file."""
         self.term += 1
         if self.leader in self.alive - {winner}:
             self.say(self.leader, "step_down", reason=f"node {winner} is in term {self.term}")
         self.say(winner, "election", pre=True)
-        self.leader, voters = winner, sorted(self.alive - {winner})
+        self.leader = winner
+        voters = sorted(self.alive - {winner})
         self.terms |= dict.fromkeys(self.alive, self.term)
         self.say(winner, "election", pre=False)
         for node in voters:
@@ -112,13 +122,13 @@ class RunMaker:
         self.inherited = len(self.file)
 
     def fault(self, node: int, kind: str, us: int) -> None:
-        """A fault on a node's links for a while, in which nothing else happens."""
+        """Inject a fault on a node's links, and heal it `us` microseconds later. Nothing happens in between."""
         self.say(node, "fault", fault=kind, detail={"id": 1, "kind": kind, "from": [node], "to": [0], "amount": 0.0})
         self.say(node, "heal", after=us, fault=kind)
 
     @contextlib.contextmanager
     def clock_ahead(self, node: int, left_ms: int | None = None) -> Iterator[None]:
-        """`fault skew` sets a node's clock an hour ahead until the end of the block."""
+        """Set a node's clock an hour ahead until the end of the block, as `fault skew` does."""
         self.skew[node] = 3600.0
         self.say(node, "fault", after=200, fault="skew", detail={"kind": "skew", "amount": 3_600_000.0, "left_ms": left_ms})
         yield
@@ -128,26 +138,32 @@ class RunMaker:
     # --- the stages of a round ---
 
     def send(self, node: int) -> Row:
-        """The client of a node sends its next message."""
+        """Let the client of a node send its next message, and return that message."""
         self.now += 1000
-        session, time = str(node), EPOCH * 10**6 + self.now
+        session = str(node)
+        time = EPOCH * 10**6 + self.now
         seq = self._seqs[session] = self._seqs.get(session, 0) + 1
         self.note(session, "invoke", seq=seq, time=time, text=str(seq), node=node)
         return node, session, time, str(seq)
 
     def propose(self, rows: Sequence[Row] = (), *, logged: bool = True) -> Made:
-        """The leader proposes these messages, or else a few of a few nodes."""
+        """Let the leader propose these messages, or by default a few new ones from random nodes."""
         if not rows:
             senders = self._random.sample(range(self.nodes), self._random.randint(1, self.nodes))
             rows = [self.send(node) for node in senders for _ in range(self._random.randint(1, 3))]
-        data, offset, turns, messages = closed(*rows), len(self.file), [], {}
+        data = closed(*rows)
+        offset = len(self.file)
+        turns = []  # [owner, messages, start, end]
+        messages = {}  # [count, earliest time] by node
         for node, run in groupby(rows, key=lambda row: row[0]):
-            own, start = list(run), turns[-1][3] if turns else offset
-            turns.append([node, len(own), start, start + len(blocks(*own))])
-            messages.setdefault(node, [0, own[0][2]])[0] += len(own)
+            node_rows = list(run)
+            start = turns[-1][3] if turns else offset
+            turns.append([node, len(node_rows), start, start + len(blocks(*node_rows))])
+            messages.setdefault(node, [0, node_rows[0][2]])[0] += len(node_rows)
         self.file += data
         turns[-1][3] = len(self.file)
-        self.index, self.now = self.index + 1, self.now + 2000
+        self.index += 1
+        self.now += 2000
         digest = hashlib.blake2b(data, digest_size=8).hexdigest()
         if logged:
             content = {"count": len(rows), "offset": offset, "size": len(data), "messages": messages}
@@ -155,106 +171,129 @@ class RunMaker:
             self.last[self.leader] = self.index
         return Made(self.index, digest, offset, len(data), messages, turns, self.now, {str(self.leader): 900})
 
-    def vote(self, made: Made, silent: Collection[int] = (), no: Collection[int] = ()) -> None:
-        """The followers that are up vote. Who missed rounds takes them all at once."""
+    def vote(self, proposal: Made, silent: Collection[int] = (), no: Collection[int] = ()) -> None:
+        """Let the running followers vote. One that has missed rounds votes on all of them at once."""
         for node in sorted(self.alive - {self.leader, *silent}):
             if node in no:
-                self.say(node, "vote", after=500, first=made.index, round=made.index, digest="", ok=False, reason="session")
+                self.say(
+                    node, "vote", after=500, first=proposal.index, round=proposal.index, digest="", ok=False, reason="session"
+                )
                 continue
-            rounds = {"first": min(self.last[node] + 1, made.index), "round": made.index, "digest": made.digest}
+            rounds = {"first": min(self.last[node] + 1, proposal.index), "round": proposal.index, "digest": proposal.digest}
             self.say(node, "vote", after=500, **rounds, ok=True, reason="yes", persist_us=300)
-            self.last[node], made.came[str(node)] = made.index, self.now - made.start + 200
+            self.last[node] = proposal.index
+            proposal.came[str(node)] = self.now - proposal.start + 200
 
-    def decide(self, made: Made) -> None:
-        """The leader decides with as few votes as it takes."""
-        votes = dict(list(made.came.items())[: self.nodes // 2 + 1])
+    def decide(self, proposal: Made) -> None:
+        """Let the leader decide the round with the smallest possible majority."""
+        votes = dict(list(proposal.came.items())[: self.nodes // 2 + 1])
         us = max(votes.values())
-        self.say(self.leader, "decided", at=made.start + us, round=made.index, digest=made.digest, votes=votes, quorum_us=us)
-        self.now = max(self.now, made.start + max(made.came.values())) + 100
+        self.say(
+            self.leader,
+            "decided",
+            at=proposal.start + us,
+            round=proposal.index,
+            digest=proposal.digest,
+            votes=votes,
+            quorum_us=us,
+        )
+        self.now = max(self.now, proposal.start + max(proposal.came.values())) + 100
 
-    def write(self, made: Made, stalls: int | None = None) -> None:
-        """The turns; `stalls` is a writer whose turn times out, so that the leader writes the rest."""
-        of, end = {"round": made.index}, made.offset + made.size
-        absent = [turn[0] for turn in made.turns if turn[0] not in self.alive]
-        self.say(self.leader, "grant", **of, turn=0, attempt=0, turns=made.turns, more=0, absent=absent, reason="")
-        for number, (owner, _, start, upto) in enumerate(made.turns):
+    def write(self, proposal: Made, stalls: int | None = None) -> None:
+        """Let the nodes write their turns. The turn of node `stalls` times out, and the leader then writes the rest."""
+        in_round = {"round": proposal.index}
+        end = proposal.offset + proposal.size
+        absent = [turn[0] for turn in proposal.turns if turn[0] not in self.alive]
+        self.say(self.leader, "grant", **in_round, turn=0, attempt=0, turns=proposal.turns, more=0, absent=absent, reason="")
+        for number, (owner, _, start, turn_end) in enumerate(proposal.turns):
             if owner == stalls != self.leader:
-                self.say(self.leader, "timeout", after=250_000, **of, turn=number, writer=owner, waited_us=250_000)
-                rest = {"turns": made.turns[number:], "absent": sorted({*self.logs} - {self.leader})}
-                self.say(self.leader, "grant", **of, turn=number, attempt=1, **rest, more=0, reason="timeout")
-                self.say(self.leader, "turn", after=400, **of, attempt=1, turns=[[number, start, end]], position=end)
+                self.say(self.leader, "timeout", after=250_000, **in_round, turn=number, writer=owner, waited_us=250_000)
+                rest = {"turns": proposal.turns[number:], "absent": sorted({*self.logs} - {self.leader})}
+                self.say(self.leader, "grant", **in_round, turn=number, attempt=1, **rest, more=0, reason="timeout")
+                self.say(self.leader, "turn", after=400, **in_round, attempt=1, turns=[[number, start, end]], position=end)
                 break
             writer = self.leader if owner in absent else owner
-            self.say(writer, "turn", after=400, **of, attempt=0, turns=[[number, start, upto]], position=upto)
-        late = dict(list(made.came.items())[self.nodes // 2 + 1 :])
-        self.say(self.leader, "written", after=200, **of, position=end, late=late, took_us=self.now + 200 - made.start)
+            self.say(writer, "turn", after=400, **in_round, attempt=0, turns=[[number, start, turn_end]], position=turn_end)
+        late = dict(list(proposal.came.items())[self.nodes // 2 + 1 :])
+        self.say(
+            self.leader, "written", after=200, **in_round, position=end, late=late, took_us=self.now + 200 - proposal.start
+        )
         self.inherited = end
 
     # --- whole rounds ---
 
-    def burst(self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **voters) -> list[Made]:
-        """Some rounds, all stages of them overlapping: proposed one after the other, then decided, then written."""
-        made = [self.propose(rows) for _ in range(rounds)]
-        for each in made:
-            self.vote(each, **voters)
-            self.decide(each)
-        for each in made:
-            self.write(each, stalls)
-        return made
+    def burst(self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **vote_options) -> list[Made]:
+        """Run several rounds at once: all are proposed, then all are decided, then all are written."""
+        proposals = [self.propose(rows) for _ in range(rounds)]
+        for proposal in proposals:
+            self.vote(proposal, **vote_options)
+            self.decide(proposal)
+        for proposal in proposals:
+            self.write(proposal, stalls)
+        return proposals
 
-    def round(self, *messages: int | Row, **trouble) -> int:
-        """One round, which is acknowledged: of messages that were sent before, or that the clients of these nodes send now."""
+    def round(self, *messages: int | Row, **options) -> int:
+        """Run and acknowledge one round, and return its number.
+
+        Each argument is a message that was sent before, or a node whose client sends one now.
+        """
         rows = [self.send(message) if isinstance(message, int) else message for message in messages]
-        (made,) = self.burst(1, rows, **trouble)
+        (proposal,) = self.burst(1, rows, **options)
         for _, session, _, text in rows:
             self.now += 150
-            self.note(session, "ok", seq=int(text), round=made.index, offset=made.offset)
-        return made.index
+            self.note(session, "ok", seq=int(text), round=proposal.index, offset=proposal.offset)
+        return proposal.index
 
     def die_half_way(self, *, decided: bool, logged: bool = True) -> None:
-        """The leader dies with a round proposed (its ballot in its log or not), perhaps decided, not written."""
-        made = self.propose(logged=logged)
-        self.vote(made)
+        """Kill the leader after it has proposed a round, and before it is written. `logged`: the ballot is in its log."""
+        proposal = self.propose(logged=logged)
+        self.vote(proposal)
         if decided:
-            self.decide(made)
+            self.decide(proposal)
         self.kill(self.leader)
 
     def propose_in_vain(self, rounds: int = 1, rows: Sequence[Row] = ()) -> None:
-        """The leader, cut off, proposes rounds that nobody hears; the next leader decides others in their place."""
-        before = self.index, self.file[:], self.last[self.leader]
+        """Let the leader propose rounds that reach no other node. The next leader decides others instead."""
+        index = self.index
+        file = self.file[:]
+        last_round = self.last[self.leader]
         for _ in range(rounds):
             self.propose(rows)
-        self.index, self.file, self.last[self.leader] = before
+        self.index = index
+        self.file = file
+        self.last[self.leader] = last_round
         self.now += 1000
 
     # --- the evidence ---
 
     def merged(self) -> list[Event]:
-        """All logs in the order in which the events happened."""
+        """Return all logs in the order in which the events happened."""
         return sorted((event for log in self.logs.values() for event in log), key=lambda event: (event["mono"], event["node"]))
 
     def log_lines(self, node: int) -> list[str]:
-        """A node's log as it prints it."""
+        """Return a node's log as it prints it."""
         return [encode(event).decode() for event in self.logs[node]]
 
     def recording(self) -> Recording:
-        """The whole run, decoded."""
-        return read_recording(map(self.log_lines, self.logs), self.history_lines())
+        """Return the whole run, decoded."""
+        recording = from_events(read_events(line for node in self.logs for line in self.log_lines(node)))
+        add_histories(recording, self.history_lines())
+        return recording
 
     def history_lines(self) -> list[list[bytes]]:
-        """The lines of each client's history."""
+        """Return the lines of each client's history."""
         return [[json.dumps(line).encode() for line in lines] for lines in self.histories.values()]
 
     def index_votes(self) -> VoteLogIndex:
-        """The vote logs, indexed."""
+        """Return the vote logs, indexed."""
         return VoteLogIndex(line for node in self.logs for line in self.log_lines(node))
 
     def lines(self) -> list[bytes]:
-        """The shared file's."""
+        """Return the lines of the shared file."""
         return bytes(self.file).splitlines(keepends=True)
 
     def keep(self, directory: Path) -> Path:
-        """Write it down as a kept run."""
+        """Write the evidence to a directory in the layout of a recorded run, and return the directory."""
         (directory / "votes").mkdir(parents=True)
         (directory / "history").mkdir(exist_ok=True)
         for node, log in self.logs.items():
@@ -265,13 +304,13 @@ class RunMaker:
         return directory
 
     def report(self, directory: Path) -> RunReport:
-        """The report with all evidence but the journals, made by the command's own code."""
+        """Return the report with all evidence but the journals, made by the command's own code."""
         with contextlib.chdir(run := self.keep(directory / "made")):
             return report_on(Case.recorded(run))
 
 
 def story() -> RunMaker:
-    """A bit of everything: normal rounds, a rejection, a fault, a stalled turn, an election, another round."""
+    """Return a run with a bit of everything: normal rounds, a rejection, a fault, a stalled turn and an election."""
     maker = RunMaker()
     maker.round(1, 0, 3)
     maker.round(0, 4, no={2})
@@ -284,15 +323,15 @@ def story() -> RunMaker:
 
 
 def disordered_story() -> RunMaker:
-    """The same with the two blocks of round 3 swapped: lines 8 to 11 of the file."""
+    """Return `sample_run` with the two blocks of round 3 swapped, which are lines 8 to 11 of the file."""
     maker = story()
     lines = maker.lines()
     maker.file[:] = b"".join([*lines[:7], *lines[9:11], *lines[7:9], *lines[11:]])
     return maker
 
 
-def verdict_rows(line: int, **more: object) -> list[dict]:
-    """What `verify --json` prints if this line of the file is out of order."""
-    shown = {"what": "its time is less", "places": [{"line": line, "text": "Container 3 "}], "votes": []}
-    failed = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": shown, **more}
+def verdict_rows(line: int, **fields: object) -> list[dict]:
+    """Return what `verify --json` prints if this line of the file is out of order."""
+    counterexample = {"what": "its time is less", "places": [{"line": line, "text": "Container 3 "}], "votes": []}
+    failed = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": counterexample, **fields}
     return [failed, {"rule": "framing", "status": "PASS", "detail": ""}, {"verdict": "FAIL"}]

@@ -1,4 +1,4 @@
-"""Compare a text with the one kept under snapshots/; `UPDATE_SNAPSHOTS=1` in the environment rewrites what is kept."""
+"""Compares a text with its snapshot in snapshots/. Set `UPDATE_SNAPSHOTS=1` to rewrite the snapshots."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ KEPT = Path(__file__).parent / "snapshots"
 
 
 def check(name: str, text: str) -> None:
-    """Fail where `text` is not what is kept as `name`."""
+    """Assert that `text` equals the snapshot `name`."""
     path = KEPT / f"{name}.txt"
     if os.environ.get("UPDATE_SNAPSHOTS"):
         path.write_text(text, encoding="utf-8")
@@ -18,7 +18,10 @@ def check(name: str, text: str) -> None:
 
 
 def check_view(name, render):
-    """A view fits narrow and wide terminals, and matches its snapshot at 80 columns. `render` takes the width."""
+    """Assert that a view fits narrow and wide terminals, and matches its snapshot at 80 columns.
+
+    `render` takes the width.
+    """
     for width in (60, 80, 120):
         assert max(map(len, render(width).splitlines())) <= width
     check(f"{name}_80", render(80))

@@ -11,7 +11,7 @@ from votesync_cli.insight.explain import Explanation, build_explanation
 from votesync_cli.insight.lookup import explain_line, explain_message
 from votesync_cli.views.page import text, words
 from votesync_cli.votes.blocks import Wanted, find_round
-from votesync_cli.votes.recording import read_recording
+from votesync_cli.votes.recording import Recording
 
 
 def answer(maker: RunMaker, wanted: Wanted, question: str = "made") -> Explanation:
@@ -105,7 +105,7 @@ def test_a_stale_writer_is_explained_as_harmless():
 
 def test_missing_histories_and_logs_are_reported():
     maker = story()
-    recording = read_recording([])
+    recording = Recording()
     explanation = build_explanation("1", recording, None, find_round(maker.lines(), Wanted(line=1)), None)
     assert explanation.exit_code == 3
     assert len(explanation.missing) == 2

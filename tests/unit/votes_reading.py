@@ -1,4 +1,4 @@
-"""Reads the logs of a fictitious cluster with a `VoteStream`, and summarizes the result."""
+"""Reads the logs of a fake cluster with a `VoteStream`, and summarizes the result."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from votesync_cli.votes.stream import VoteStream
 
 
 def read(maker: RunMaker, events: Sequence[Event] | None = None) -> list[Item]:
-    """The whole stream of finished logs."""
+    """Return all items of the stream for the cluster's logs, or for `events`."""
     stream = VoteStream(range(maker.nodes))
-    out: list[Item] = []
+    items: list[Item] = []
     for event in maker.merged() if events is None else events:
         stream.read(encode(event))
-        out += stream.take()
-    return out + stream.close()
+        items += stream.take()
+    return items + stream.close()
 
 
 def rounds(items: Sequence[Item]) -> list[RoundView]:
@@ -27,18 +27,18 @@ def rounds(items: Sequence[Item]) -> list[RoundView]:
 
 
 def labels(items: Sequence[Item]) -> list[str]:
-    """The stream in short: rounds as `r2`, happenings as `leader@1`."""
+    """Return a short label for each item: `r2:written` for a round, `leader@1` for a cluster event."""
     return [f"r{item.round}:{item.state}" if isinstance(item, RoundView) else f"{item.kind}@{item.node}" for item in items]
 
 
 def happening(kind: str, node: int = 1, term: int = 1, ts: float = EPOCH, **fields: object) -> Happening:
-    """One event, as a line of a log says it."""
+    """Return a cluster event, parsed from a log line with these fields."""
     event = LogReader().read(json.dumps({"ts": ts, "node": node, "event": kind, "term": term, **fields}))
     assert isinstance(event, Happening), kind
     return event
 
 
 def a_round(index: int, ts: float = EPOCH, us: int = 1000, **votes: str) -> RoundView:
-    """A round of three messages that was written; `n2="late"` is the vote of node 2."""
+    """Return a round of three messages that was written; `n2="late"` is the vote of node 2."""
     views = {int(node[1:]): VoteView(kind) for node, kind in votes.items()}
     return RoundView(index, "aa", "written", 1, 0, ts, 3, 0, 60, {0: Gathered(3, 5)}, views, us)
