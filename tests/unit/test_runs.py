@@ -284,7 +284,7 @@ def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path):
     assert "1,234" in first
     assert "latest is" not in text_of(listing.page), "the last one, as one expects"
     other = run_listing(str(tmp_path), [Listed.of(run, store.all_runs(tmp_path)[0]) for run in store.all_runs(tmp_path)])
-    assert f"latest is {store.all_runs(tmp_path)[0].name}." in text_of(other.page)
+    assert f"`latest` refers to run {store.all_runs(tmp_path)[0].name}." in text_of(other.page)
     assert [(row["state"], row["latest"], row["verdict"]) for row in listing.to_json()] == [
         ("kept", False, None),
         ("kept", True, None),

@@ -1,1 +1,1 @@
-"""Where the evidence of a run is (`locate`, `case`), and how runs are recorded, packed and pruned."""
+"""Finds the evidence of a run (`locate`, `case`), and records, packs and prunes runs."""

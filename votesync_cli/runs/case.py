@@ -1,6 +1,7 @@
-"""A `Case` is all the evidence of one run. Every verb that looks at a run gets one, and asks nobody else.
+"""`RunEvidence` says where all the evidence of one run is. Every command that inspects a run gets its evidence from it.
 
-`open_case` finds the evidence. `Case.evidence` reads it for the checker, `Case.index_votes` for display.
+`open_run_evidence` finds the evidence. `RunEvidence.read_for_checker` reads it for `verify`, `RunEvidence.index_votes` for
+display.
 """
 
 from __future__ import annotations
@@ -36,18 +37,18 @@ from votesync_cli.verify.vote_evidence import VoteBook, load_votes
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
-PATIENCE = 2.0  # seconds for a round to be written to its end, and for the leader to log it: longer than an election
+PATIENCE = 2.0  # for a round to be fully written and logged; longer than an election
 
 
 class Overrides(NamedTuple):
-    """Evidence that was named on the command line. It takes the place of the run's own."""
+    """Evidence that was named on the command line. It replaces the run's own."""
 
     history: Path | None = None
     votes: Path | None = None
     journals: Path | None = None
 
     def checked(self) -> Overrides:
-        """The same. Raises: UsageError for evidence that does not exist."""
+        """Return `self`. Raises: UsageError if one of the paths does not exist."""
         if missing := [path for path in self if path and not path.exists()]:
             raise UsageError(f"{missing[0]} does not exist.", "Name an existing file or directory.")
         return self
@@ -68,23 +69,34 @@ NO_OVERRIDES = Overrides()
 def open_case(
     common: Common, subject: Subject, overrides: Overrides = NO_OVERRIDES, file: Path | None = None, patience: float = 0.0
 ) -> Iterator[Case]:
-    """The case of a subject. If a project's engine does not answer, it still has the files on this machine."""
+    """Find the evidence of a run, project or file. If a project's engine does not answer, the local files are still used."""
     if isinstance(subject, LooseFile):
         yield Case.named(subject.title, subject.path, overrides)
     elif isinstance(subject, Path):
         yield Case.recorded(subject, overrides)
     else:
-        needs = ["The files on other hosts were not fetched"] if is_elsewhere(common, subject) else []
-        needs += [] if overrides.votes else ["No vote logs"]
+        lost_without_engine = []
+        if is_elsewhere(common, subject):
+            lost_without_engine.append("The files on other hosts were not fetched")
+        if not overrides.votes:
+            lost_without_engine.append("No vote logs")
         with contextlib.ExitStack() as stack:
-            try:
-                engine, problems = stack.enter_context(open_engine(common, subject)) if needs else None, []
-            except VotesyncError as error:
-                engine, problems = None, [f"{what}: {error.message}" for what in needs]
-            case = Case.live(subject, engine, overrides, file, patience)
-            case.problems += problems
-            case.is_original = not subject.has_copies and not is_elsewhere(common, subject)
-            yield case
+            engine = None
+            problems = []
+            if lost_without_engine:
+                try:
+                    engine = stack.enter_context(open_engine(common, subject))
+                except VotesyncError as error:
+                    problems = [f"{loss}: {error.message}" for loss in lost_without_engine]
+            found = Case.live(subject, engine, overrides, file, patience)
+            found.problems += problems
+            found.is_original = not subject.has_copies and not is_elsewhere(common, subject)
+            yield found
+
+
+def _subdirectory_or_self(directory: Path, name: str) -> Path:
+    subdirectory = directory / name
+    return subdirectory if subdirectory.is_dir() else directory
 
 
 @dataclass(slots=True)
@@ -113,39 +125,43 @@ class Case:
 
     def __post_init__(self) -> None:
         if self.overrides.votes:
-            self.logs, self.earlier = LogFiles.at(self.overrides.votes), ()
+            self.logs = LogFiles.at(self.overrides.votes)
+            self.earlier = ()
         if self.overrides.journals:
             self.journals = journal_dirs(self.overrides.journals)
 
     @classmethod
     def named(cls, title: str, file: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
-        """Any file, with the histories next to it."""
+        """Find the evidence of any file: the file itself, and the histories next to it."""
         history = overrides.history or file.parent / HISTORY
         sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
         return cls(title, file, file_size(file), history, sizes, overrides)
 
     @classmethod
     def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
-        """A recorded run, or a directory that somebody put together in the same way."""
+        """Find the evidence in a recorded run, or in another directory with the same layout."""
         run = store.read_run(directory)
         run = own_files(run) if run else None
         earlier = store.before(run) if run else ()
-        shared, votes = (
-            directory / name if (directory / name).is_dir() else directory for name in ("shared_data", store.VOTES)
-        )
-        file, history = shared / OUTPUT, overrides.history or shared / HISTORY
+        shared = _subdirectory_or_self(directory, "shared_data")
+        votes = _subdirectory_or_self(directory, store.VOTES)
+        file = shared / OUTPUT
+        history = overrides.history or shared / HISTORY
         logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
         journals = journal_dirs(directory / store.JOURNALS) if (directory / store.JOURNALS).is_dir() else ()
-        case = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, journals, earlier)
-        case.run, case.directory = run, directory
+        found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, journals, earlier)
+        found.run = run
+        found.directory = directory
         if run:
-            case.size = case.size if run.size is None else min(case.size, run.size)
+            if run.size is not None:
+                found.size = min(found.size, run.size)
             if run.histories and not overrides.history:
-                case.history_sizes = {history / name: size for name, size in run.histories.items()}
-            case.copies = {node: own if (own := store.copy_path(directory, node)).exists() else file for node in run.copies}
-            case.copy_sizes = run.copies
-            case.notes = [f"Not recorded: {what}." for what in run.missing]
-        return case
+                found.history_sizes = {history / name: size for name, size in run.histories.items()}
+            copy_paths = {node: store.copy_path(directory, node) for node in run.copies}
+            found.copies = {node: path if path.exists() else file for node, path in copy_paths.items()}
+            found.copy_sizes = run.copies
+            found.notes = [f"Not recorded: {what}." for what in run.missing]
+        return found
 
     @classmethod
     def live(
@@ -156,18 +172,22 @@ class Case:
         file: Path | None = None,
         patience: float = 0.0,
     ) -> Case:
-        """A project as it is now; without an engine, only its files. For `file` and `patience`, see `measure_extent`."""
+        """Find the current evidence of a project; without an engine, only its files.
+
+        For `file` and `wait_seconds`, see `measure_extent`.
+        """
         history = overrides.history or project.shared_dir / HISTORY
         extent = measure_extent(project, engine, history, file, patience)
-        data = [node.data_dir for node in project.nodes if node.data_dir is not None]
-        journals = data if any(os.path.exists(path / JOURNAL_DIR) for path in data) else ()
+        data_dirs = [node.data_dir for node in project.nodes if node.data_dir is not None]
+        journals = data_dirs if any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs) else ()
         file = file or from_here(extent.file)
-        case = cls(project.name, file, extent.size, history, extent.histories, overrides, journals=journals, is_live=True)
-        case.run, case.problems = store.current(project), list(extent.problems)
-        case.copies = project.outputs if project.has_copies else {}
+        found = cls(project.name, file, extent.size, history, extent.histories, overrides, journals=journals, is_live=True)
+        found.run = store.current(project)
+        found.problems = list(extent.problems)
+        found.copies = project.outputs if project.has_copies else {}
         if engine is not None and not overrides.votes:
-            case._find_cluster_logs(project, engine)
-        return case
+            found._find_cluster_logs(project, engine)
+        return found
 
     def _find_cluster_logs(self, project: ComposeProject, engine: Engine) -> None:
         try:
@@ -175,13 +195,19 @@ class Case:
         except VotesyncError as error:
             self.problems.append(f"No vote logs: {error.message}")
             return
-        exists = bool(self.logs.nodes)
-        self.earlier = store.before(self.run) if self.run else () if exists else store.left_behind(project)
+        cluster_exists = bool(self.logs.nodes)
+        if self.run:
+            self.earlier = store.before(self.run)
+        elif cluster_exists:
+            self.earlier = ()
+        else:
+            self.earlier = store.left_behind(project)
         if names := ", ".join(run.name for run in self.earlier):
-            self.notes.append(f"Vote logs of earlier rounds: run {names}." if exists else f"Vote logs: recorded run {names}.")
-        elif not exists and (last := store.latest(project.state_dir / store.RUNS)) is not None:
-            place = os.path.relpath(last.path / store.VOTES)
-            self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {place}")
+            label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
+            self.notes.append(f"{label} run {names}.")
+        elif not cluster_exists and (last := store.latest(project.state_dir / store.RUNS)) is not None:
+            path = os.path.relpath(last.path / store.VOTES)
+            self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {path}")
 
     # --- for the checker ---
 
@@ -209,10 +235,13 @@ class Case:
         return check(self.file, evidence, self.size if self.file.is_file() else None, progress, observers)
 
     def evidence(self, *, keep_logs: bool = False) -> Evidence:
-        """Read what the file is checked against. `keep_logs`: they will be read again, and must not have changed by then."""
+        """Read what the file is checked against.
+
+        With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
+        """
         notes = [*self.problems, *self.notes, *recovery_notes(self.history)]
         try:
-            votes = self._vote_book(notes, keep_logs)
+            votes = self._read_votes(notes, keep_logs)
         except VotesyncError as error:
             if self.directory is not None:
                 raise
@@ -233,19 +262,19 @@ class Case:
             is_original=self.is_original,
         )
 
-    def _vote_book(self, notes: list[str], keep_logs: bool) -> VoteBook:
-        """A leader logs a round after it is written, so the logs of a running cluster get a moment to catch up."""
+    def _read_votes(self, notes: list[str], keep_logs: bool) -> VoteBook:
+        """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
         cluster = self.logs if isinstance(self.logs, ClusterLogs) else None
         deadline = time.monotonic() + PATIENCE
         while True:
             if cluster and keep_logs:
                 cluster.take_snapshot()
-            book = load_votes(chain(self._earlier_lines(), self.logs.by_node()))
-            if cluster and cluster.has_links and not book.events:
+            votes = load_votes(chain(self._earlier_lines(), self.logs.by_node()))
+            if cluster and cluster.has_links and not votes.events:
                 notes.append("These nodes print no vote-log events (docs/VOTELOG.md), so their votes cannot be checked.")
-                return book
-            if not (cluster and cluster.is_growing) or book.position >= self.size or time.monotonic() > deadline:
-                return book
+                return votes
+            if not (cluster and cluster.is_growing) or votes.position >= self.size or time.monotonic() > deadline:
+                return votes
             time.sleep(POLL)
 
     def _earlier_lines(self) -> Iterable[bytes]:
@@ -261,7 +290,7 @@ class Case:
     # --- for display ---
 
     def index_votes(self, *, earlier: bool = False, since: float | None = None) -> VoteLogIndex:
-        """Index the vote logs: with those of `earlier` runs, or only `since` a Unix time."""
+        """Index the vote logs. `earlier` adds those of earlier runs; `since` (Unix seconds) skips older lines."""
         for problem in self.problems:
             say(problem)
         index = VoteLogIndex(chain(self._earlier_lines() if earlier else (), self._vote_lines(since)))
@@ -284,15 +313,15 @@ class Case:
             say(f"No vote logs: {error.message}")
 
     def lines(self) -> Iterator[bytes]:
-        """The lines of the file, if there is one."""
+        """Yield the lines of the file, if there is one."""
         return lines_of(self.file) if self.file.is_file() else iter(())
 
     def deeds(self) -> list[Deed]:
-        """What people did to the nodes."""
-        place = self.run.path if self.run else self.directory
-        return deeds_of(lines_of(*files_in(place / store.DEEDS))) if place else []
+        """Return the commands that were run on the nodes, such as `kill` and `pause`."""
+        run_dir = self.run.path if self.run else self.directory
+        return deeds_of(lines_of(*files_in(run_dir / store.DEEDS))) if run_dir else []
 
     def saved_verdict(self) -> list[dict[str, Any]]:
-        """The rows of the last `verify` of a recorded run; none if it was never verified."""
+        """Return the rows of the last `verify` of a recorded run; none if it was never verified."""
         rows = store.verdict_of(self.directory).get("verify") if self.directory else None
         return rows if isinstance(rows, list) else []

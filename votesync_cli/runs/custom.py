@@ -19,47 +19,50 @@ from votesync_cli.votes.sections import read_sections
 _NODE_LOG = re.compile(r"cluster_sync_(\d{1,3})(?:\.log)?\Z")
 
 
-def read_custom_run(case: Case, index: VoteLogIndex) -> Recording | None:
+def read_custom_run(evidence: Case, index: VoteLogIndex) -> Recording | None:
     """Return a recording with `custom` filled in, or None if the nodes are votesync's own or log votes.
 
     Raises: OSError, VotesyncError.
     """
-    if not case.logs.has_links or index.rounds:
+    if not evidence.logs.has_links or index.rounds:
         return None
     recording = index.read_outline()
     if not all(isinstance(event, Fault | Heal) for event in recording.events):
         return None
-    add_histories(recording, case.history_lines())
-    outputs = _read_outputs(case)
-    base = recording.base or _clock_base(case)
-    sections = sorted(section for node, output in outputs.items() for section in read_sections(node, output.lines, -base))
-    actions = case.deeds()
-    times = [
-        *(event.t for event in recording.events),
-        *(action.at(base) for action in actions),
-        *chain.from_iterable((section.start, section.end) for section in sections),
-        *(t for sent in recording.sent.values() for t in (sent.invoked, sent.tries[-1][0], sent.answered) if t is not None),
-    ]
+    add_histories(recording, evidence.history_lines())
+    outputs = _read_outputs(evidence)
+    base = recording.base or _find_client_clock_base(evidence)
+    sections = sorted(chain.from_iterable(read_sections(node, output.lines, -base) for node, output in outputs.items()))
+    actions = evidence.deeds()
+    times = [event.t for event in recording.events]
+    times += [action.at(base) for action in actions]
+    for section in sections:
+        times += [section.start, section.end]
+    for message in recording.sent.values():
+        last_sent_at, _ = message.tries[-1]
+        times += [message.invoked, last_sent_at]
+        if message.answered is not None:
+            times.append(message.answered)
     end = max(times, default=0)
     recording.base = base
-    recording.members = sorted({*outputs, *range(case.run.nodes if case.run else 0)})
+    recording.members = sorted({*outputs, *range(evidence.run.nodes if evidence.run else 0)})
     recording.paused = pauses(actions, base, end)
     down = pauses(actions, base, end, ("kill", "stop"))
-    recording.custom = CustomRun(list(rounds_in(case.lines())), sections, outputs, down, min(times, default=0), end)
+    recording.custom = CustomRun(list(rounds_in(evidence.lines())), sections, outputs, down, min(times, default=0), end)
     return recording
 
 
-def _read_outputs(case: Case) -> dict[int, NodeOutput]:
+def _read_outputs(evidence: Case) -> dict[int, NodeOutput]:
     lines = defaultdict[int, list[str]](list)
-    for line in case.logs.by_time():
+    for line in evidence.logs.by_time():
         if match := _NODE_LOG.search(line.service):
             lines[int(match[1]) - 1].append(line.line)
     return {node: NodeOutput(tuple(printed)) for node, printed in lines.items()}
 
 
-def _clock_base(case: Case) -> int:
+def _find_client_clock_base(evidence: Case) -> int:
     """Return the Unix time in microseconds at which the clients' monotonic clock was zero; 0 without histories."""
-    for history in case.history_lines():
+    for history in evidence.history_lines():
         for event in json_objects(islice(history, 1)):
             match event:
                 case {"ts": float(ts) | int(ts), "mono": int(mono)}:

@@ -20,7 +20,10 @@ from votesync_cli.project.services import ComposeProject
 
 
 class Extent(NamedTuple):
-    """The first `size` bytes of `file`, and the sizes of the `histories` right before. `problems`: what was not fetched."""
+    """The first `size` bytes of `file`, and the sizes that the `histories` had just before.
+
+    `problems` says what could not be fetched from other hosts.
+    """
 
     file: Path
     size: int
@@ -31,21 +34,21 @@ class Extent(NamedTuple):
 def measure_extent(
     project: ComposeProject, engine: Engine | None, history: Path, file: Path | None = None, patience: float = 0.0
 ) -> Extent:
-    """Measure a project's `file`, by default its furthest copy. The `engine` brings the files of other hosts to this one.
+    """Measure a project's `file`, by default its furthest copy. The `engine` fetches the files of other hosts.
 
-    Waits up to `patience` seconds for the end of a round that is being written. Raises: OSError.
+    Waits up to `wait_seconds` for the end of a round that is being written. Raises: OSError.
     """
-    _fetch(engine, project)
+    _fetch_remote_files(engine, project)
     histories = {path: file_size(path) for path in files_in(history, "*.jsonl")}
     furthest = project.output
-    least = file_size(furthest)
-    size = _whole_rounds(file or furthest, patience)
-    if size < least:  # a copy that is behind need not have anything that was acknowledged
+    furthest_size = file_size(furthest)
+    size = _size_at_round_end(file or furthest, patience)
+    if size < furthest_size:  # a copy that is behind need not have anything that was acknowledged
         histories = dict.fromkeys(histories, 0)
-    return Extent(file or furthest, size, histories, _fetch(engine, project))
+    return Extent(file or furthest, size, histories, _fetch_remote_files(engine, project))
 
 
-def _fetch(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
+def _fetch_remote_files(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
     try:
         return engine.fetch(project) if engine is not None else ()
     except VotesyncError as error:
@@ -53,28 +56,31 @@ def _fetch(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
 
 
 def file_size(file: Path) -> int:
-    """The size of a file; 0 if there is none."""
+    """Return the size of a file; 0 if there is none."""
     return file.stat().st_size if file.is_file() else 0
 
 
-def files_in(place: Path, *patterns: str) -> list[Path]:
-    """The matching files of a directory, without those that macOS puts beside them; or the file itself, if it exists."""
-    if place.is_dir():
-        return sorted(path for pattern in patterns for path in place.glob(pattern) if not path.name.startswith("._"))
-    return [place] if place.exists() else []
+def files_in(location: Path, *patterns: str) -> list[Path]:
+    """Return the matching files of a directory, without those that macOS puts beside them; or the file itself, if it exists."""
+    if location.is_dir():
+        matches = (path for pattern in patterns for path in location.glob(pattern))
+        return sorted(path for path in matches if not path.name.startswith("._"))
+    return [location] if location.exists() else []
 
 
-def _whole_rounds(file: Path, patience: float) -> int:
-    size, end = file_size(file), b"\n" + SEPARATOR
-    if not size or not patience:
+def _size_at_round_end(file: Path, wait_seconds: float) -> int:
+    """Return the size of the file up to the end of the round that is being written, or its plain size after a timeout."""
+    size = file_size(file)
+    round_end = b"\n" + SEPARATOR
+    if not size or not wait_seconds:
         return size
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + wait_seconds
     with file.open("rb") as stream:
-        start = stream.seek(max(0, size - len(end)))
+        start = stream.seek(max(0, size - len(round_end)))
         tail = stream.read()
-        while (index := tail.find(end)) < 0:
+        while (index := tail.find(round_end)) < 0:
             if time.monotonic() > deadline:
                 return size
             time.sleep(POLL / 10)
             tail += stream.read()
-    return start + index + len(end)
+    return start + index + len(round_end)

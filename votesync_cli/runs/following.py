@@ -16,16 +16,19 @@ from votesync_cli.votes.sampling import Sampler, begin_of_last
 
 MOST_LINES = 20_000  # lines read and not yet decoded
 NICE = 5  # by how much a viewer lowers its priority
-REOPEN = 1.0  # seconds after which logs that have ended are opened again
+REOPEN = 1.0  # after which logs that have ended are opened again
 
 
 def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
-    """When the last rounds began, in Unix seconds; 0 if there are no others. After hours, whole logs take long to read."""
+    """Return when the last rounds began, in Unix seconds, or 0 if there are no earlier ones.
+
+    Readers start there because the whole logs take long to read once a cluster has run for hours.
+    """
     return begin_of_last(rounds, lambda count: [last_lines(engine, project, node.name, count) for node in project.nodes]) or 0.0
 
 
 class LogThread(threading.Thread):
-    """Reads the engine's lines into a queue; None in it is the end, an error the reason for it."""
+    """Reads the engine's lines into a queue. The last item is None at the end of the logs, or the error that ended them."""
 
     def __init__(self, lines: Iterator[LogLine], sampler: Sampler) -> None:
         super().__init__(name="tail", daemon=True)
@@ -44,14 +47,14 @@ class LogThread(threading.Thread):
             self.queue.put(error)
 
     def lines(self, wait: float) -> Iterator[LogLine]:
-        """What comes within `wait` seconds.
+        """Yield the lines that arrive within `wait` seconds.
 
-        Raises: EOFError at the end, VotesyncError where reading failed.
+        Raises: EOFError at the end, VotesyncError if reading failed.
         """
-        until = time.monotonic() + wait
+        deadline = time.monotonic() + wait
         with contextlib.suppress(queue.Empty):
-            while (left := until - time.monotonic()) > 0:
-                item = self.queue.get(timeout=left)
+            while (remaining := deadline - time.monotonic()) > 0:
+                item = self.queue.get(timeout=remaining)
                 if item is None:
                     raise EOFError
                 if isinstance(item, VotesyncError):
@@ -60,16 +63,20 @@ class LogThread(threading.Thread):
 
 
 class VoteLogFollower:
-    """The logs from `since` (Unix seconds) on. They end when all nodes are down, and go on when one is started."""
+    """Follows the logs from `since` (Unix seconds) on. They end when all nodes are down, and are then reopened."""
 
     def __init__(self, engine: Engine, project: ComposeProject, sampler: Sampler, since: float) -> None:
-        self._engine, self._project, self._sampler, self._since = engine, project, sampler, since
+        self._engine = engine
+        self._project = project
+        self._sampler = sampler
+        self._since = since
         self._thread: LogThread | None = None
         self._reopen_at = 0.0
 
     def lines(self, wait: float) -> Iterator[str]:
-        """What comes within `wait` seconds. Raises: VotesyncError, after which it may be called again."""
-        project, sampler = self._project, self._sampler
+        """Yield the lines that arrive within `wait` seconds. Raises: VotesyncError; it may then be called again."""
+        project = self._project
+        sampler = self._sampler
         if time.monotonic() < self._reopen_at:
             time.sleep(wait)
             return
@@ -82,6 +89,8 @@ class VoteLogFollower:
                 self._thread.start()
             yield from (line.line for line in self._thread.lines(wait))
         except (EOFError, VotesyncError) as error:
-            self._thread, self._since, self._reopen_at = None, time.time(), time.monotonic() + REOPEN
+            self._thread = None
+            self._since = time.time()
+            self._reopen_at = time.monotonic() + REOPEN
             if isinstance(error, VotesyncError):
                 raise

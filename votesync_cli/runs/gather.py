@@ -1,6 +1,6 @@
 """Copies the evidence of a run into its directory, within limits of size and time, and without following links.
 
-What is too large or too late is left out and noted.
+Whatever exceeds a limit is left out, and listed in the run as missing.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import BinaryIO
@@ -25,21 +25,21 @@ from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
 from votesync_cli.votes.blocks import LineCounter
 
-MOST_BYTES = 1024 * 1024 * 1024  # that one run keeps
-MOST_SECONDS = 15.0  # limit for gathering, so that `down` is not delayed
-_LAST_SECONDS = 5.0  # that are always left for output.txt
-_LAST_CHANCE = 1.0  # seconds for a reader to notice that time is up
-_AT_ONCE = 8  # services whose logs are read at the same time
-_CHUNK = 1024 * 1024
-_PAGE = 4096
-_BESIDE_JOURNAL = ("promised", "state")  # they tell `verify` whether a journal is complete
+MOST_BYTES = 1024 * 1024 * 1024
+MOST_SECONDS = 15.0  # so that `down` is not delayed
+_OUTPUT_SECONDS = 5.0  # always available for output.txt, even after the deadline
+_STOP_SECONDS = 1.0  # for a log reader to notice that it has to stop
+_PARALLEL_LOGS = 8  # services whose logs are read at the same time
+_CHUNK_BYTES = 1024 * 1024
+_PAGE_BYTES = 4096
+_BESIDE_JOURNAL = ("promised", "state")  # files that tell `verify` whether a journal is complete
 
 
 @dataclass(slots=True)
 class Budget:
     """What may still be copied: bytes, and time until `deadline` on the monotonic clock.
 
-    `missing` lists what was omitted and why; `cut_logs` names the services whose logs are not complete.
+    `missing` lists what was omitted and why; `truncated_logs` names the services whose logs are not complete.
     """
 
     bytes: int
@@ -48,39 +48,44 @@ class Budget:
     cut_logs: list[str] = field(default_factory=list)
 
     @classmethod
-    def usual(cls, place: Path) -> Budget:
-        """The usual limits: at most a quarter of the free space on the disk of `place`.
+    def usual(cls, location: Path) -> Budget:
+        """Return the default limits, which allow at most a quarter of the free space on the disk of `location`.
 
         Raises: OSError.
         """
-        return cls(min(MOST_BYTES, shutil.disk_usage(place).free // 4), time.monotonic() + MOST_SECONDS)
+        return cls(min(MOST_BYTES, shutil.disk_usage(location).free // 4), time.monotonic() + MOST_SECONDS)
 
     @classmethod
     def whole(cls) -> Budget:
-        """No limit."""
+        """Return a budget without limits."""
         return cls(2**63, float("inf"))
 
     def refuses(self, what: str, size: int) -> bool:
-        """Whether this is too large or too late; then it is noted."""
-        late = time.monotonic() > self.deadline
-        if late or size > self.bytes:
-            why = "out of time" if late else "over the size limit of a run"
-            self.missing.append(f"{what} ({size:,} bytes): {why}")
-        return late or size > self.bytes
+        """If time is up or `size` bytes do not fit, add `what` to `missing` and return True."""
+        if time.monotonic() > self.deadline:
+            reason = "out of time"
+        elif size > self.bytes:
+            reason = "over the size limit of a run"
+        else:
+            return False
+        self.missing.append(f"{what} ({size:,} bytes): {reason}")
+        return True
 
 
 def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: Budget) -> Run:
-    """Copy all evidence below `stage`; returns the run with what there is to say about it.
+    """Copy all evidence to the directory `stage`. Return the run, updated with sizes, counts and what is missing.
 
     output.txt is measured first and copied last, so that it contains everything that the journals do.
 
-    Raises: VotesyncError where the engine does not say which services there are, OSError.
+    Raises: VotesyncError if the engine cannot list the services, OSError.
     """
     history = project.shared_dir / project_files.HISTORY if project.services else None  # unknown without a compose file
-    output, size, histories, problems = (
-        measure_extent(project, engine, history) if history else (None, 0, dict[Path, int](), ())
-    )
-    budget.missing += problems
+    output = None
+    size = 0
+    histories: Mapping[Path, int] = {}
+    if history:
+        output, size, histories, problems = measure_extent(project, engine, history)
+        budget.missing += problems
     reserved = size if size <= budget.bytes else 0
     budget.bytes -= reserved
     if history:
@@ -92,34 +97,39 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
         _copy_files(project.state_dir / store.CHAOS / name, "*", stage, f"{store.CHAOS}/{name}", budget)
     _copy_journals(project, stage, budget)
     budget.bytes += reserved
-    budget.deadline = max(budget.deadline, time.monotonic() + _LAST_SECONDS)
+    budget.deadline = max(budget.deadline, time.monotonic() + _OUTPUT_SECONDS)
     count = LineCounter([BLOCK_START, ROUND_END])
     is_copied = output is not None and output.is_file() and copy(output, stage / OUTPUT, budget, what=OUTPUT, count=count)
+    node_count = sum(1 for service in services if service.role == "node")
+    copies = {}
+    if is_copied and project.has_copies:
+        copies = _record_copies(project, stage, budget)
     return replace(
         run,
-        nodes=max(run.nodes, sum(one.role == "node" for one in services)),  # the cluster may have grown since it was opened
+        nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
         histories={path.name: length for path, length in histories.items()},
         size=size,
         messages=count.counts[BLOCK_START] if is_copied else None,
         rounds=count.counts[ROUND_END] if is_copied else None,
-        copies=_record_copies(project, stage, budget) if is_copied and project.has_copies else {},
+        copies=copies,
         missing=tuple(budget.missing),
         cut_logs=tuple(budget.cut_logs),
     )
 
 
 def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict[int, int]:
-    """How much of the file below `stage` each node's copy has. A copy is only recorded itself if it is different.
+    """Return how many bytes of the recorded file each node's copy has. A copy is recorded too only if it differs.
 
-    What it has gained since the file was copied does not count.
+    Bytes that were appended to a copy after the file was recorded do not count.
     """
     sizes: dict[int, int] = {}
     for node, path in project.outputs.items():
-        what, target = f"the copy of node {node}", store.copy_path(stage, node)
+        what = f"the copy of node {node}"
+        target = store.copy_path(stage, node)
         try:
             if budget.refuses(what, 0):
                 continue
-            size = _length_in(path, stage / OUTPUT) if path.exists() else 0
+            size = _common_length(path, stage / OUTPUT) if path.exists() else 0
             if size is None:
                 target.parent.mkdir(exist_ok=True)
                 if not copy(path, target, budget, what=what):
@@ -130,22 +140,22 @@ def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict
     return sizes
 
 
-def _length_in(path: Path, file: Path) -> int | None:
-    """How much of a file another one has, or None if they are different."""
+def _common_length(path: Path, file: Path) -> int | None:
+    """Return the length of the shorter file if it is a prefix of the other one, or None if they differ."""
     size = 0
-    with store.open_plain(path) as copied, store.open_plain(file) as whole:
-        while piece := whole.read(_CHUNK):
-            own = copied.read(len(piece))
-            if not piece.startswith(own):
+    with store.open_plain(path) as copied, store.open_plain(file) as original:
+        while chunk := original.read(_CHUNK_BYTES):
+            copied_chunk = copied.read(len(chunk))
+            if not chunk.startswith(copied_chunk):
                 return None
-            size += len(own)
-            if len(own) < len(piece):
+            size += len(copied_chunk)
+            if len(copied_chunk) < len(chunk):
                 break
     return size
 
 
 def copy(source: Path, target: Path, budget: Budget, *, what: str, count: LineCounter | None = None) -> bool:
-    """Copy a regular file up to its current size, though it may grow meanwhile; returns whether it was copied.
+    """Copy a regular file up to its current size, though it may grow meanwhile. Return whether it was copied.
 
     Raises: OSError.
     """
@@ -154,10 +164,10 @@ def copy(source: Path, target: Path, budget: Budget, *, what: str, count: LineCo
         if budget.refuses(what, size):
             return False
         with target.open("xb") as out:
-            for piece in _pieces(stream, size):
-                out.write(piece)
+            for chunk in _read_chunks(stream, size):
+                out.write(chunk)
                 if count is not None:
-                    count.feed(piece)
+                    count.feed(chunk)
     budget.bytes -= size
     return True
 
@@ -172,14 +182,15 @@ def _copy_journals(project: ComposeProject, stage: Path, budget: Budget) -> None
 def copy_journal(source: Path, target: Path, budget: Budget, *, what: str) -> None:
     """Copy all segments of a journal, or none, without the preallocated space at their ends."""
     try:
-        files = _plain_files(source)
+        files = _regular_files(source)
         if budget.refuses(what, sum(platform.disk_space(file.stat()) for file in files)):
             return
         target.mkdir(parents=True)
-        for file in (source.parent / name for name in _BESIDE_JOURNAL):  # first: the segments have all that they promise
+        # These are copied first, so that the segments that are copied afterwards contain every round that they mention.
+        for file in (source.parent / name for name in _BESIDE_JOURNAL):
             if file.is_file() and not file.is_symlink():
                 copy(file, target.parent / file.name, budget, what=f"{what} ({file.name})")
-        files = _plain_files(source)  # again, since the node may have begun a segment
+        files = _regular_files(source)  # again, since the node may have begun a segment
         for file in files:
             budget.bytes -= _copy_trimmed(file, target / file.name)
     except OSError as error:  # a container may run as another user
@@ -187,27 +198,30 @@ def copy_journal(source: Path, target: Path, budget: Budget, *, what: str) -> No
         shutil.rmtree(target, ignore_errors=True)
 
 
-def _plain_files(directory: Path) -> list[Path]:
+def _regular_files(directory: Path) -> list[Path]:
     return [file for file in sorted(directory.iterdir()) if file.is_file() and not file.is_symlink()]
 
 
 def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observed], stage: Path, budget: Budget) -> None:
     """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
-    for place in range(0, len(services), _AT_ONCE):
-        some = services[place : place + _AT_ONCE]
-        readers = [_LogReader(engine, project, one, recorded_log(stage, one), budget.bytes // len(some)) for one in some]
+    for start in range(0, len(services), _PARALLEL_LOGS):
+        batch = services[start : start + _PARALLEL_LOGS]
+        limit = budget.bytes // len(batch)
+        readers = [_LogCopier(engine, project, service, recorded_log(stage, service), limit) for service in batch]
         for reader in readers:
             reader.target.parent.mkdir(exist_ok=True)
             reader.start()
         for reader in readers:
-            reader.join(min(max(0.0, budget.deadline - time.monotonic()), threading.TIMEOUT_MAX))
+            seconds_left = max(0.0, budget.deadline - time.monotonic())
+            reader.join(min(seconds_left, threading.TIMEOUT_MAX))
         for reader in readers:
             reader.stop.set()
         for reader in readers:
-            reader.join(_LAST_CHANCE)
+            reader.join(_STOP_SECONDS)
             if reader.is_alive():
                 reader.target.unlink(missing_ok=True)
-                reader.written, reader.problem = 0, "the engine did not deliver it in time"
+                reader.written = 0
+                reader.problem = "the engine did not deliver it in time"
             budget.bytes -= reader.written
             if reader.problem:
                 budget.cut_logs.append(reader.service)
@@ -215,34 +229,36 @@ def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observ
 
 
 def recorded_log(run: Path, service: Observed) -> Path:
-    """The place of a service's log in a run."""
+    """Return the path of a service's log in a run."""
     return run / (store.VOTES if service.role == "node" else store.CLIENTS) / f"{service.service}.log"
 
 
-class _LogReader(threading.Thread):
-    """Copies one service's log. After `stop` or `most` bytes it ends with a complete line, and `problem` says why."""
+class _LogCopier(threading.Thread):
+    """Copies one service's log. After `stop` or `limit` bytes it ends with a complete line, and `problem` says why."""
 
-    def __init__(self, engine: Engine, project: ComposeProject, service: Observed, target: Path, most: int) -> None:
+    def __init__(self, engine: Engine, project: ComposeProject, service: Observed, target: Path, limit: int) -> None:
         super().__init__(name=f"log-{service.service}", daemon=True)
         self.service = service.service
         self.target = target
         self.stop = threading.Event()
         self.written = 0
         self.problem = ""
-        self._engine, self._project, self._most = engine, project, most
+        self._engine = engine
+        self._project = project
+        self._limit = limit
 
     def run(self) -> None:
         """Read until the end."""
         try:
             with self.target.open("xb") as out:
-                for piece in self._engine.raw_log(self._project, self.service):
-                    out.write(piece)
-                    self.written += len(piece)
-                    if self.stop.is_set() or self.written > self._most:
+                for chunk in self._engine.raw_log(self._project, self.service):
+                    out.write(chunk)
+                    self.written += len(chunk)
+                    if self.stop.is_set() or self.written > self._limit:
                         self.problem = "out of time" if self.stop.is_set() else "over the size limit of a run"
                         break
             if self.problem:
-                self.written = _cut_to_lines(self.target, self._most)
+                self.written = _truncate_to_lines(self.target, self._limit)
         except VotesyncError as error:
             self.problem = error.message
         except OSError as error:
@@ -257,32 +273,34 @@ def _copy_files(source: Path, pattern: str, stage: Path, name: str, budget: Budg
 
 
 def _copy_trimmed(source: Path, target: Path) -> int:
-    """Copy a file with holes for zeros, and without those at its end. Returns the length up to there."""
-    at = end = 0
+    """Copy a file as a sparse file, without its trailing pages of zeros. Return the length up to its last nonzero byte."""
+    offset = 0
+    end = 0
     with store.open_plain(source) as stream, target.open("xb") as out:
-        for piece in _pieces(stream, os.fstat(stream.fileno()).st_size):
-            if piece != bytes(len(piece)):  # most of a journal is zeros, and this is faster than stripping them
-                filled = len(piece.rstrip(b"\0"))
-                out.seek(at)
-                out.write(piece[:filled])
-                end = at + filled
-            at += len(piece)
-        out.truncate(min(at, -(-end // _PAGE) * _PAGE))
+        for chunk in _read_chunks(stream, os.fstat(stream.fileno()).st_size):
+            if chunk != bytes(len(chunk)):  # most of a journal is zeros, and this is faster than stripping them
+                filled = len(chunk.rstrip(b"\0"))
+                out.seek(offset)
+                out.write(chunk[:filled])
+                end = offset + filled
+            offset += len(chunk)
+        pages = (end + _PAGE_BYTES - 1) // _PAGE_BYTES
+        out.truncate(min(offset, pages * _PAGE_BYTES))
     return end
 
 
-def _pieces(stream: BinaryIO, size: int) -> Iterator[bytes]:
-    """The first `size` bytes."""
-    while size > 0 and (piece := stream.read(min(_CHUNK, size))):
-        yield piece
-        size -= len(piece)
+def _read_chunks(stream: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield the next `size` bytes of a stream in chunks."""
+    while size > 0 and (chunk := stream.read(min(_CHUNK_BYTES, size))):
+        yield chunk
+        size -= len(chunk)
 
 
-def _cut_to_lines(path: Path, most: int) -> int:
-    """Truncate a file to at most this many bytes of complete lines; returns its size."""
+def _truncate_to_lines(path: Path, limit: int) -> int:
+    """Truncate a file to at most this many bytes of complete lines. Return its new size."""
     with path.open("rb+") as stream:
-        size = min(most, stream.seek(0, os.SEEK_END))
-        stream.seek(max(0, size - _CHUNK))
+        size = min(limit, stream.seek(0, os.SEEK_END))
+        stream.seek(max(0, size - _CHUNK_BYTES))
         tail = stream.read(size - stream.tell())
         kept = size - len(tail) + tail.rfind(b"\n") + 1
         stream.truncate(kept)

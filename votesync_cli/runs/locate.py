@@ -1,4 +1,4 @@
-"""From the options of a verb to its subject: a recorded run, the project in this directory, or a file on its own."""
+"""Finds what a command is to inspect: a recorded run, the project in this directory, or a standalone file."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from votesync_cli.runs.case import LooseFile, Subject
 
 
 def find_subject(common: Common, run: Path | None, file: Path | None = None, *, needs_votes: bool = True) -> Subject:
-    """The run or the file that was named, or else the project.
+    """Return the run or the file that was named, or else the project.
 
-    A verb that `needs_votes` gets the project's last run if its cluster is gone. Others do without a compose file, too.
+    With `needs_votes`, the project's last run is returned if its cluster is gone. Without it, no compose file is required.
     Raises: VotesyncError.
     """
     if run is not None and (directory := as_directory(run)):
@@ -44,16 +44,20 @@ def find_subject(common: Common, run: Path | None, file: Path | None = None, *, 
 
 
 def _project_with(file: Path, sources: ComposeSources, name: str | None) -> ComposeProject | None:
-    """The project in this directory, if there is one and `file` is its shared file or a node's copy of it."""
+    """Return the project in this directory, if there is one and `file` is its shared file or a node's copy of it."""
     try:
         project = load(sources, name)
     except VotesyncError:
         return None
-    return project if file.resolve() in {path.resolve() for path in project.outputs.values()} else None
+    project_files = {path.resolve() for path in project.outputs.values()}
+    return project if file.resolve() in project_files else None
 
 
 def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> bool:
-    """Whether a run is read from its directory, and not from the project's cluster. Raises: Inconclusive if from neither."""
+    """Return True if a run is to be read from its directory, and False if from the project's cluster.
+
+    Raises: Inconclusive if neither has its evidence.
+    """
     match run.state:
         case "half":
             say(f"Recording of run {run.name} was interrupted: its files may be inconsistent.")
@@ -69,7 +73,7 @@ def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> b
 
 
 def as_directory(path: Path) -> Path | None:
-    """A directory itself, or an archive unpacked; None if it is neither. Raises: UsageError, EnvironmentFault."""
+    """Return a directory as it is, or unpack an archive; None for anything else. Raises: UsageError, EnvironmentFault."""
     if path.is_file():
         from votesync_cli.runs.pack import unpacked
 
@@ -81,5 +85,5 @@ def as_directory(path: Path) -> Path | None:
 
 
 def runs_in(sources: ComposeSources) -> Path:
-    """Where the runs of this project are recorded."""
+    """Return the directory in which the runs of this project are recorded."""
     return sources.directory.resolve() / ".votesync" / store.RUNS

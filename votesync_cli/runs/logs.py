@@ -17,7 +17,7 @@ LINKS_LOG = f"{LINKS}.log"  # has the faults of all nodes if they are not votesy
 
 
 def lines_of(*paths: Path) -> Iterator[bytes]:
-    """The lines of files, one file after the other. Raises: OSError."""
+    """Yield the lines of files, one file after the other. Raises: OSError."""
     for path in paths:
         with path.open("rb") as stream:
             yield from stream
@@ -25,15 +25,15 @@ def lines_of(*paths: Path) -> Iterator[bytes]:
 
 @dataclass(frozen=True, slots=True)
 class LogFiles:
-    """Vote logs in files. `links` is the log of the links, if it lies apart from them."""
+    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere."""
 
     paths: Sequence[Path] = ()
     links: Sequence[Path] = ()
 
     @classmethod
-    def at(cls, *places: Path) -> LogFiles:
-        """The logs in these files and directories."""
-        return cls([path for place in places for path in files_in(place, "*.log", "*.jsonl")])
+    def at(cls, *locations: Path) -> LogFiles:
+        """Return the logs in these files and directories."""
+        return cls([path for location in locations for path in files_in(location, "*.log", "*.jsonl")])
 
     @property
     def has_links(self) -> bool:
@@ -41,45 +41,49 @@ class LogFiles:
         return any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
 
     def by_node(self) -> Iterable[bytes]:
-        """What the nodes logged, one node after the other."""
+        """Return the lines of all nodes, one node after the other."""
         return lines_of(*self.paths)
 
     def by_time(self, since: float | None = None) -> Iterator[LogLine]:
-        """All logs merged, from `since` (Unix seconds) on."""
+        """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         from votesync_cli.engines.local import logs
 
         return logs.read({str(path): path for path in (*self.paths, *self.links)}, since, None)
 
     def node_ids(self) -> list[int]:
-        """The nodes of the cluster, according to the first event of each log."""
-        reader, nodes = LogReader(), set[int]()
+        """Return the nodes of the cluster, according to the first event of each log."""
+        reader = LogReader()
+        nodes: set[int] = set()
         for path in (*self.paths, *self.links):
             first = next(filter(None, map(reader.read, lines_of(path))), None)
             if first is not None:
-                nodes |= {first.node, *(first.members if isinstance(first, Start) else ())}
+                nodes.add(first.node)
+            if isinstance(first, Start):
+                nodes.update(first.members)
         return sorted(nodes)
 
 
 class ClusterLogs:
-    """The same for a cluster that exists. Everything here may raise VotesyncError."""
+    """The vote logs of an existing cluster, read through its engine. Every method may raise VotesyncError."""
 
     def __init__(self, engine: Engine, project: ComposeProject) -> None:
-        self._engine, self._project = engine, project
+        self._engine = engine
+        self._project = project
         self.nodes = [service for service in engine.observe(project) if service.role == "node"]
         self.has_links = project.links is not None
         self.is_growing = any(node.state == "running" for node in self.nodes)
         self._snapshot: list[bytes] | None = None
 
     def take_snapshot(self) -> None:
-        """Read the logs into memory, so that all readers of `by_node` get the same lines and the engine is asked once."""
+        """Read the logs into memory, so that all readers of `lines_by_node` get the same lines and the engine is asked once."""
         self._snapshot = list(self._fetch())
 
     def by_node(self) -> Iterable[bytes]:
-        """What the nodes logged, one node after the other."""
+        """Return the lines of all nodes, one node after the other."""
         return self._fetch() if self._snapshot is None else self._snapshot
 
     def by_time(self, since: float | None = None) -> Iterator[LogLine]:
-        """All logs merged, from `since` (Unix seconds) on."""
+        """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
 
     def _fetch(self) -> Iterator[bytes]:

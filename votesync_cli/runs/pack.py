@@ -24,16 +24,16 @@ from votesync_cli.runs import store
 from votesync_cli.runs.sharing import own_files
 
 MOST_FILES = 10_000
-MOST_BYTES = 16 * 1024**3  # that an archive may contain
-MOST_HEADERS = 64 * 1024  # bytes of what tells about one file
-_PART = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@+-]{0,199}\Z")
-_DEPTH = 5
-_PIECE = 1024 * 1024
+MOST_BYTES = 16 * 1024**3  # unpacked
+MOST_HEADERS = 64 * 1024  # of the tar headers of one file
+_SAFE_PATH_PART = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@+-]{0,199}\Z")
+_MAX_DEPTH = 5
+_CHUNK_BYTES = 1024 * 1024
 _unpacked: dict[Path, tuple[tempfile.TemporaryDirectory[str], Path]] = {}  # removed when the program ends
 
 
 class Packed(NamedTuple):
-    """A new archive; `left_out` are files whose names are not possible on every system."""
+    """A new archive; `left_out` are files whose names are not valid on every system."""
 
     path: Path
     files: int
@@ -43,7 +43,7 @@ class Packed(NamedTuple):
 
 
 def archive_name(run: store.Run) -> str:
-    """`votesync-<project>-<run>.tar.gz`."""
+    """Return `votesync-<project>-<run>.tar.gz`."""
     project = re.sub(r"[^A-Za-z0-9_-]+", "-", run.project)[:60]
     return f"votesync-{project}-{run.name}.tar.gz"
 
@@ -51,38 +51,40 @@ def archive_name(run: store.Run) -> str:
 def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
     """Write the archive, whole or not at all.
 
-    Raises: UsageError where `target` exists, EnvironmentFault.
+    Raises: UsageError if `target` exists, EnvironmentFault.
     """
     if target.is_dir() or (target.exists() and not force):
         raise UsageError(f"{target} already exists.", "Choose another file with -o, or overwrite it with --force.")
     run = own_files(run)
-    draft = target.with_name(f".{target.name}.{os.getpid()}.new")
+    temporary = target.with_name(f".{target.name}.{os.getpid()}.new")
     try:
-        with draft.open("xb") as out:
-            files, left_out = _write(run, out)
-        give(draft)
-        sync_path(draft)
-        with draft.open("rb") as stream:
+        with temporary.open("xb") as out:
+            files, left_out = _write_archive(run, out)
+        give(temporary)
+        sync_path(temporary)
+        with temporary.open("rb") as stream:
             digest = hashlib.file_digest(stream, "sha256").hexdigest()
-        size = draft.stat().st_size
-        draft.replace(target)
+        size = temporary.stat().st_size
+        temporary.replace(target)
     except OSError as error:
         raise EnvironmentFault(f"{target} cannot be written: {error.strerror}.", "Choose another file with -o.") from None
     finally:
-        draft.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     return Packed(target, files, size, digest, left_out)
 
 
-def _write(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]:
-    files, left_out = 0, []
+def _write_archive(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]:
+    """Write the archive. Return the number of files in it, and the names of those that were left out."""
+    files = 0
+    left_out = []
     with (
-        gzip.GzipFile(filename="", mode="wb", compresslevel=6, fileobj=out, mtime=0) as squeezed,
-        tarfile.open(fileobj=squeezed, mode="w", format=tarfile.PAX_FORMAT) as tar,
+        gzip.GzipFile(filename="", mode="wb", compresslevel=6, fileobj=out, mtime=0) as compressed,
+        tarfile.open(fileobj=compressed, mode="w", format=tarfile.PAX_FORMAT) as tar,
     ):
         for name, _ in store.files_of(run.path):
             if name == store.LOCK:
                 continue
-            if not _is_safe(f"{run.name}/{name}"):
+            if not _is_safe_name(f"{run.name}/{name}"):
                 left_out.append(name)
                 continue
             with store.open_plain(run.path / name) as stream:
@@ -94,13 +96,13 @@ def _write(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]:
     return files, tuple(left_out)
 
 
-class _Careful(gzip.GzipFile):
-    """A reader with an allowance: tarfile keeps headers in memory, whatever their size and number."""
+class _LimitedGzipFile(gzip.GzipFile):
+    """A gzip reader that limits how much may be read, because tarfile loads headers of any size and number."""
 
     allowance = MOST_HEADERS  # bytes that may be read until it is set again
 
     def read(self, size: int | None = -1) -> bytes:
-        """Read a piece."""
+        """Read up to `size` bytes. Raises: tarfile.ReadError if that exceeds the allowance."""
         if size is None or not 0 <= size <= self.allowance:
             raise tarfile.ReadError("it is too large")
         self.allowance -= size
@@ -109,14 +111,14 @@ class _Careful(gzip.GzipFile):
     def finish(self) -> None:
         """Read to the end, which checks the checksum; nothing but zeros may follow the tar file."""
         self.allowance = MOST_BYTES
-        if any(self.read(_PIECE)) or self.read(1):
+        if any(self.read(_CHUNK_BYTES)) or self.read(1):
             raise tarfile.ReadError("there is data after its end")
 
 
 def unpacked(archive: Path) -> Path:
     """Unpack the run in an archive, once, into a directory that is removed when this program ends.
 
-    Raises: UsageError where it holds no run, EnvironmentFault.
+    Raises: UsageError if it holds no run, EnvironmentFault.
     """
     cached = _unpacked.get(archive.resolve())
     if cached is not None:
@@ -126,60 +128,60 @@ def unpacked(archive: Path) -> Path:
             "This Python cannot unpack archives safely.",
             "Use Python 3.11.4 or newer, or unpack it yourself and name the directory.",
         )
-    place = tempfile.TemporaryDirectory(prefix="votesync-run-")
+    directory = tempfile.TemporaryDirectory(prefix="votesync-run-")
     try:
-        run = Path(place.name) / _extract(archive, Path(place.name))
+        run = Path(directory.name) / _extract(archive, Path(directory.name))
     except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        place.cleanup()
+        directory.cleanup()
         hint = "Name an archive written by `votesync runs pack`, a directory, or a recorded run."
         raise UsageError(f"{archive} is not an archive of a votesync run: {error}.", hint) from None
     except OSError as error:
-        place.cleanup()
+        directory.cleanup()
         hint = "Set TMPDIR to a directory with free space."
         raise EnvironmentFault(f"{archive} cannot be unpacked: {error.strerror or error}.", hint) from None
-    _unpacked[archive.resolve()] = (place, run)
+    _unpacked[archive.resolve()] = (directory, run)
     return run
 
 
-def _extract(archive: Path, place: Path) -> str:
-    """Write the files of the archive below `place`; returns the name of their directory.
+def _extract(archive: Path, directory: Path) -> str:
+    """Write the files of the archive below `directory`. Return the name of the run's directory in it.
 
-    Raises: tarfile.TarError where something in it cannot come from `pack`, OSError.
+    Raises: tarfile.TarError if it contains something that `pack_run` never writes, OSError.
     """
     roots: set[str] = set()
-    with _Careful(archive, "rb") as squeezed:
-        with tarfile.open(fileobj=squeezed, mode="r:") as tar:
-            for entry in _checked(tar, squeezed):
-                tar.extract(entry, place, set_attrs=False, filter="data")
+    with _LimitedGzipFile(archive, "rb") as compressed:
+        with tarfile.open(fileobj=compressed, mode="r:") as tar:
+            for entry in _validated_entries(tar, compressed):
+                tar.extract(entry, directory, set_attrs=False, filter="data")
                 roots.add(entry.name.partition("/")[0])
                 if len(roots) > 1:
                     raise tarfile.TarError("it has more than one directory")
-        squeezed.finish()
+        compressed.finish()
     if not roots:
         raise tarfile.TarError("it is empty")
     return roots.pop()
 
 
-def _checked(tar: tarfile.TarFile, squeezed: _Careful) -> Iterator[tarfile.TarInfo]:
+def _validated_entries(tar: tarfile.TarFile, compressed: _LimitedGzipFile) -> Iterator[tarfile.TarInfo]:
     seen: set[str] = set()
     size = 0
     while (entry := tar.next()) is not None:
         tar.members.clear()  # type: ignore[attr-defined]  # it would keep them all
-        squeezed.allowance = MOST_HEADERS
+        compressed.allowance = MOST_HEADERS
         if entry.isdir():
             continue  # they are created with their files
         size += entry.size
-        if not entry.isreg() or entry.issparse() or not _is_safe(entry.name) or entry.name in seen:
-            raise tarfile.TarError(f"{entry.name[:80]!r} cannot be part of one")
+        if not entry.isreg() or entry.issparse() or not _is_safe_name(entry.name) or entry.name in seen:
+            raise tarfile.TarError(f"{entry.name[:80]!r} is not allowed in such an archive")
         if len(seen) >= MOST_FILES or size > MOST_BYTES:
             raise tarfile.TarError("it is too large")
         seen.add(entry.name)
-        squeezed.allowance = entry.size + _PIECE
+        compressed.allowance = entry.size + _CHUNK_BYTES
         yield entry
-        squeezed.allowance = MOST_HEADERS
+        compressed.allowance = MOST_HEADERS
 
 
-def _is_safe(name: str) -> bool:
-    """Whether this is `<run>/<file>` in plain characters: not absolute, not hidden, and without `..`."""
+def _is_safe_name(name: str) -> bool:
+    """Return whether this is `<run>/<file>` in plain characters: not absolute, not hidden, and without `..`."""
     parts = name.split("/")
-    return 2 <= len(parts) <= _DEPTH and all(_PART.match(part) and ".." not in part for part in parts)
+    return 2 <= len(parts) <= _MAX_DEPTH and all(_SAFE_PATH_PART.match(part) and ".." not in part for part in parts)

@@ -1,6 +1,6 @@
 """Records a run: `up` opens it, `down` and `runs keep` gather its evidence, `verify` and `chaos` add their verdicts.
 
-None of this makes those verbs fail: a problem is reported as a note on stderr. Evidence is gathered in a draft directory
+None of this makes those commands fail: a problem is reported as a note on stderr. Evidence is gathered in a staging directory
 until it is complete; `run.json` says `gathering` while it is being moved into place.
 """
 
@@ -43,7 +43,7 @@ LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
 class Beginning(NamedTuple):
     """When a run began, how large output.txt was then (None: unknown), and whether the cluster is new.
 
-    `ended` is the run that ends with it; its nodes keep working until they are replaced.
+    `ended_run` is the previous run, if it ends now; its nodes keep working until they are replaced.
     """
 
     at: datetime
@@ -58,8 +58,8 @@ def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], beg
     Raises: VotesyncError, OSError.
     """
     directory = project.state_dir / store.RUNS
-    before = store.project_runs(project)
-    for old in before:
+    earlier_runs = store.project_runs(project)
+    for old in earlier_runs:
         if old.ended is None:
             store.write_run(replace(old, ended=begun.at))  # its cluster disappeared without `down`
     run = store.write_run(
@@ -70,7 +70,7 @@ def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], beg
             nodes=len(project.nodes),
             clients=len(project.clients),
             started=begun.at,
-            continues=before[-1].name if before and begun.size else "",
+            continues=earlier_runs[-1].name if earlier_runs and begun.size else "",
             begins_at=begun.size or 0,
             generation=current_generation(project),
         )
@@ -92,32 +92,33 @@ def _versions() -> dict[str, str]:
 
 
 def begin(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, anew: bool) -> Beginning:
-    """Call this before `up` changes anything; `anew`: no service exists yet.
+    """Note where the next run starts. Call this before `up` changes anything; `is_new_cluster`: no service exists yet.
 
     Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
     """
-    at, size, ended = store.now(), 0, None
-    if (
-        any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
-        and store.current(project) is not None
-    ):
+    started = store.now()
+    size = 0
+    ended = None
+    removes_nodes = any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
+    if removes_nodes and store.current(project) is not None:
         ended = finish(engine, project)
     if ended is not None:
         size = ended.size or 0  # what the nodes write from now on belongs to the new run
     else:
         with contextlib.suppress(OSError):
             size = project.output.stat().st_size
-    return Beginning(at, size, anew or ended is not None, ended)
+    return Beginning(started, size, anew or ended is not None, ended)
 
 
 def last_words(engine: Engine, project: ComposeProject, begun: Beginning, name: str) -> None:
-    """Call this right before `up` removes a node: stops it, and completes its log in the run that ends."""
+    """Stop a node, and save its complete log in the run that ends. Call this right before `up` removes the node."""
     run = begun.ended
     if run is None or name in run.cut_logs:
         return
     with store.or_note(f"the last log lines of {name} are not recorded"):
-        engine.stop(project, name, next((one.stop_grace_period for one in project.services if one.name == name), 5.0))
-        service = next(one for one in engine.observe(project) if one.service == name)
+        grace_period = next((service.stop_grace_period for service in project.services if service.name == name), 5.0)
+        engine.stop(project, name, grace_period)
+        service = next(observed for observed in engine.observe(project) if observed.service == name)
         with tempfile.TemporaryDirectory(dir=run.path, prefix=store.DRAFT) as draft:
             budget = Budget.usual(run.path)
             copy_logs(engine, project, [service], Path(draft), budget)
@@ -158,8 +159,8 @@ def note_deed(project: ComposeProject, verb: str, what: str) -> None:
     """Add a manual fault or repair to the open run."""
     if run := store.current(project):
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": verb, "what": what}
-        with store.or_note("this is not recorded"), (run.path / store.DEEDS).open("a", encoding="utf-8") as deeds:
-            deeds.write(json.dumps(row, ensure_ascii=False) + "\n")
+        with store.or_note("this is not recorded"), (run.path / store.DEEDS).open("a", encoding="utf-8") as stream:
+            stream.write(json.dumps(row, ensure_ascii=False) + "\n")
             project_files.give(run.path / store.DEEDS)
 
 
@@ -174,7 +175,7 @@ def finish(engine: Engine, project: ComposeProject) -> store.Run | None:
 
 
 def drop(project: ComposeProject, engine: str) -> None:
-    """Call this after `down`: a run that is still open ends without evidence."""
+    """End a run that is still open, without evidence. Call this after `down`."""
     run = store.current(project)
     if run is not None and run.engine == engine:
         with store.or_note("the run is still marked as open"):
@@ -189,19 +190,19 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
     run = store.current(project) or open_run(project, engine.name, {}, Beginning(store.now()))
     with project_files.locked(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
-        for left in run.path.glob(f"{store.DRAFT}*"):
-            shutil.rmtree(left)  # from an interrupted gathering
+        for leftover in run.path.glob(f"{store.DRAFT}*"):
+            shutil.rmtree(leftover)  # from an interrupted gathering
         stage = run.path / f"{store.DRAFT}{os.getpid()}"
         stage.mkdir()
         try:
             gathered = gather(engine, project, run, stage, budget if budget is not None else Budget.usual(stage))
             _keep_longer_logs(run.path, stage)
-            if earlier := _recorded_before(project, run):
+            if earlier := _find_previous_recorded_run(project, run):
                 share_files(stage, earlier)
             for path in (stage, *stage.rglob("*")):
                 project_files.give(path)
                 sync_path(path)
-            _put_in_place(run, stage)
+            _move_into_run(run, stage)
         finally:
             shutil.rmtree(stage, ignore_errors=True)
         now = store.now()
@@ -211,23 +212,26 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
     return run
 
 
-def _recorded_before(project: ComposeProject, run: store.Run) -> store.Run | None:
+def _find_previous_recorded_run(project: ComposeProject, run: store.Run) -> store.Run | None:
     """Return the newest other run of the project that has its evidence."""
     recorded = [other for other in store.project_runs(project) if other.state == "kept" and other.name != run.name]
     return recorded[-1] if recorded else None
 
 
 def _keep_longer_logs(path: Path, stage: Path) -> None:
-    """If a shorter log was gathered now, its service is gone, and the earlier copy stays; unless it has met its size limit."""
+    """Keep the earlier copy of a log if the new one is shorter, which means that its service is gone.
+
+    The exception is a log that has shrunk because it reached its size limit.
+    """
     for old in [log for kind in (store.VOTES, store.CLIENTS) for log in (path / kind).glob("*.log")]:
         new = stage / old.relative_to(path)
-        if not new.exists() or (new.stat().st_size < old.stat().st_size and not _continues(new, old)):
+        if not new.exists() or (new.stat().st_size < old.stat().st_size and not _is_trimmed_version(new, old)):
             new.parent.mkdir(exist_ok=True)
             shutil.copyfile(old, new)
 
 
-def _continues(new: Path, old: Path) -> bool:
-    """Whether a shorter log is a later state of the same log: it has lost its beginning, or lines from its middle."""
+def _is_trimmed_version(new: Path, old: Path) -> bool:
+    """Return whether a shorter log is a later state of the same log: it has lost its beginning, or lines from its middle."""
     with new.open("rb") as stream:
         first_event = next((line for line in stream if line.startswith(b'{"ts"')), None)
         if first_event is None:
@@ -236,10 +240,11 @@ def _continues(new: Path, old: Path) -> bool:
     return is_limited and not project_files.starts_with(old, new)
 
 
-def _put_in_place(run: store.Run, stage: Path) -> None:
+def _move_into_run(run: store.Run, stage: Path) -> None:
     store.write_run(replace(run, gathering=True))
-    for piece in store.GATHERED:
-        old, new = run.path / piece, stage / piece
+    for name in store.GATHERED:
+        old = run.path / name
+        new = stage / name
         if old.is_dir():
             shutil.rmtree(old)
         elif old.exists():

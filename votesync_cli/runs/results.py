@@ -13,22 +13,23 @@ from votesync_cli.runs import store
 from votesync_cli.runs.prune import PruneCandidate
 from votesync_cli.runs.store import Run
 
-LARGE = 2 * 1024**3  # bytes of all runs, from which on the user is told about them
+LARGE = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
-# Of use to votesync only.
-_INTERNAL = frozenset(
+# The keys of `run.json` that `runs --json` leaves out.
+_INTERNAL_KEYS = frozenset(
     {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies", "lengths"}
 )
 
 
 def size_text(size: int) -> str:
-    """`812 B`, `1.2 MB`: powers of 1000."""
-    amount, unit = float(size), "B"
+    """Format a size in powers of 1000: `812 B`, `1.2 MB`."""
+    amount = float(size)
     for unit in ("B", "kB", "MB", "GB"):
         if amount < 999.5 or unit == "GB":
             break
         amount /= 1000
-    return f"{amount:.0f} {unit}" if unit == "B" or amount >= 99.95 else f"{amount:.1f} {unit}"
+    decimals = 0 if unit == "B" or amount >= 99.95 else 1
+    return f"{amount:.{decimals}f} {unit}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,25 +43,25 @@ class Listed:
 
     @classmethod
     def of(cls, run: Run, newest: Run | None) -> Listed:
-        """Look at its files."""
+        """Read the verdict and the size of a run from its directory."""
         verdict = str(store.verdict_of(run.path).get("verdict") or "")
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
     def cells(self) -> tuple[str, ...]:
-        """The row of this run."""
+        """Return the row of this run."""
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
         return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.verdict or "-", size_text(self.size))
 
     def to_json(self) -> dict[str, Any]:
-        """The same for programs."""
-        facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL}
+        """Return the run as `runs --json` prints it."""
+        facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL_KEYS}
         return {**facts, "state": self.run.state, "verdict": self.verdict or None, "bytes": self.size, "latest": self.latest}
 
 
 def size_notice(directory: Path, limit: int = LARGE) -> str:
-    """Say that the recorded runs have grown large, and how to prune them; empty if they have not."""
+    """Return a note on how to prune the recorded runs if they have grown large, or else ""."""
     runs = store.all_runs(directory)
     size = sum(store.disk_size(run.path) for run in runs)
     if size < limit or len(runs) < 2:
@@ -71,15 +72,17 @@ def size_notice(directory: Path, limit: int = LARGE) -> str:
     )
 
 
-def run_listing(place: str, rows: Sequence[Listed]) -> Answer:
-    """A row for each run, oldest first, and an explanation of the marks."""
+def run_listing(directory: str, rows: Sequence[Listed]) -> Answer:
+    """Return a row for each run, oldest first, and notes on incomplete runs and on `latest`."""
     if not rows:
-        return Answer((f"No runs are recorded in {place}. `votesync up` starts one, and `votesync down` records it.",), ())
-    more = ["* incomplete: see `votesync runs show RUN`"] if any(row.run.missing for row in rows) else []
-    more += [f"latest is {row.run.name}." for row in rows[:-1] if row.latest]
+        return Answer((f"No runs are recorded in {directory}. `votesync up` starts one, and `votesync down` records it.",), ())
+    notes = []
+    if any(row.run.missing for row in rows):
+        notes.append("* incomplete: see `votesync runs show RUN`")
+    notes += [f"`latest` refers to run {row.run.name}." for row in rows[:-1] if row.latest]
     columns = ("run", "project", "nodes", "engine", "state", "messages", "verdict", "size")
     table = Table(columns, tuple(row.cells() for row in rows), frozenset({"nodes", "messages", "size"}))
-    return Answer((table, *more), [row.to_json() for row in rows])
+    return Answer((table, *notes), [row.to_json() for row in rows])
 
 
 def details(
@@ -90,23 +93,25 @@ def details(
     files: Sequence[tuple[str, int]],
     word: str,
 ) -> Answer:
-    """One run: what it was, what was said of it and done to it, its files (name, bytes), and what to do next.
+    """Describe one run: its cluster, its verdicts, the manual actions, its files (name, bytes), and what to try next.
 
-    `word` is what `--run` takes for this run.
+    `run_argument` is what `--run` takes for this run.
     """
     run = listed.run
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
-    facts = [*_facts(run), *_asked(settings), ("verdict", _verdict(verdict, dict(files).get(OUTPUT))), *_judgements(verdict)]
-    facts += [("manual", f"{deed.get('verb')} {deed.get('what')}") for deed in deeds]
-    kinds = Table(("evidence", "files", "bytes"), tuple(_kinds(files)), frozenset({"files", "bytes"}))
-    page: list[Part] = [head, Table(("", ""), tuple(facts)), *(f"Not recorded: {what}." for what in run.missing), "", kinds]
+    facts = [*_run_facts(run), *_up_option_facts(settings)]
+    facts.append(("verdict", _describe_verdict(verdict, dict(files).get(OUTPUT))))
+    facts += _verdict_facts(verdict)
+    facts += [("user action", f"{action.get('verb')} {action.get('what')}") for action in deeds]
+    evidence = Table(("evidence", "files", "bytes"), tuple(_evidence_rows(files)), frozenset({"files", "bytes"}))
+    page: list[Part] = [head, Table(("", ""), tuple(facts)), *(f"Not recorded: {what}." for what in run.missing), "", evidence]
     if run.kept is not None:
-        page += ["Next:", *(f"  votesync {verb} --run {word}" for verb in ("explain 2", "timeline", "tail", "verify"))]
+        page += ["Next:", *(f"  votesync {command} --run {word}" for command in ("explain 2", "timeline", "tail", "verify"))]
     sizes = [{"name": name, "bytes": size} for name, size in files]
     return Answer(page, [listed.to_json() | {"settings": settings, "verdicts": verdict, "deeds": deeds, "files": sizes}])
 
 
-_STATES = {
+_STATE_DESCRIPTIONS = {
     "open": "open: its cluster still exists",
     "kept": "kept: its cluster was removed and its evidence recorded",
     "half": "half: recording was interrupted, so the files may be inconsistent",
@@ -115,45 +120,47 @@ _STATES = {
 }
 
 
-def _facts(run: Run) -> Iterator[tuple[str, str]]:
-    yield "state", _STATES[run.state]
-    for name, at in (("started", run.started), ("recorded", run.kept), ("ended", run.ended)):
-        if at is not None:
-            yield name, str(store.iso_time(at))
+def _run_facts(run: Run) -> Iterator[tuple[str, str]]:
+    yield "state", _STATE_DESCRIPTIONS[run.state]
+    for name, moment in (("started", run.started), ("recorded", run.kept), ("ended", run.ended)):
+        if moment is not None:
+            yield name, str(store.iso_time(moment))
     if run.continues:
         yield "continues", f"the output.txt of run {run.continues}"
     if run.messages is not None:
         yield "messages", f"{run.messages:,} in {run.rounds or 0:,} rounds"
 
 
-def _asked(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    asked = settings.get("asked")
-    if isinstance(asked, dict) and asked:
-        yield "up options", ", ".join(f"{name} {value}" for name, value in asked.items())
+def _up_option_facts(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    options = settings.get("asked")
+    if isinstance(options, dict) and options:
+        yield "up options", ", ".join(f"{name}={value}" for name, value in options.items())
 
 
-def _verdict(verdict: Mapping[str, Any], whole: int | None) -> str:
+def _describe_verdict(verdict: Mapping[str, Any], file_size: int | None) -> str:
     if not verdict:
         return "none: run `votesync verify`"
     text = f"{verdict.get('verdict')}, by {verdict.get('by')} at {verdict.get('at')}"
-    checked = next((row["size"] for row in _rows(verdict, "verify") if "size" in row), None)
-    return f"{text}, when the file had {checked:,} bytes" if checked is not None and whole not in (None, checked) else text
+    checked_size = next((row["size"] for row in _verdict_rows(verdict, "verify") if "size" in row), None)
+    if checked_size is not None and file_size not in (None, checked_size):
+        return f"{text}, when the file had {checked_size:,} bytes"
+    return text
 
 
-def _judgements(verdict: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    rules = [row for row in _rows(verdict, "verify") if "rule" in row]
+def _verdict_facts(verdict: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    rules = [row for row in _verdict_rows(verdict, "verify") if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]
         if names:
             yield status, ", ".join(names)
-    last = next((row for row in _rows(verdict, "chaos") if "seed" in row), None)
+    last = next((row for row in _verdict_rows(verdict, "chaos") if "seed" in row), None)
     if last is not None:
         yield "chaos", f"{last.get('verdict')}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
-        yield from (("chaos found", str(what)) for what in (*last.get("wrong", ()), *last.get("doubts", ())))
+        yield from (("chaos found", str(finding)) for finding in (*last.get("wrong", ()), *last.get("doubts", ())))
 
 
-def _kinds(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:
-    """Directories and single files, with the number of files and bytes in each."""
+def _evidence_rows(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:
+    """Return a row for each directory and each top-level file, with its number of files and bytes."""
     sizes: dict[str, list[int]] = {}
     for name, size in files:
         kind, slash, _ = name.partition("/")
@@ -162,22 +169,27 @@ def _kinds(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:
 
 
 def pruned(candidates: Sequence[PruneCandidate], total: int, *, done: bool) -> Answer:
-    """A line for each run that was chosen from the `total` ones: removed, to be removed (`done` is False), or kept and why."""
-    verb = "Removed" if done else "Would remove"
-    lines = [
-        f"{verb} {one.run.name} ({size_text(one.size)})" if one.goes else f"Keeping {one.run.name}: {one.why}"
-        for one in candidates
-    ]
-    gone = [one for one in candidates if one.goes]
-    more = "" if done or not gone else " Run the command again with --yes to remove them."
-    lines.append(f"{verb} {len(gone)} of {total} runs, {size_text(sum(one.size for one in gone))}.{more}")
-    rows = [
-        {"run": one.run.name, "goes": one.goes, "removed": one.goes and done, "why": one.why, "bytes": one.size}
-        for one in candidates
-    ]
-    return Answer(lines, rows)
+    """Return a line for each candidate among the `total` runs: removed, to be removed (`done` is False), or kept and why."""
+    action = "Removed" if done else "Would remove"
+    lines = []
+    rows = []
+    for candidate in candidates:
+        name = candidate.run.name
+        if candidate.goes:
+            lines.append(f"{action} {name} ({size_text(candidate.size)})")
+        else:
+            lines.append(f"Keeping {name}: {candidate.why}")
+        is_removed = candidate.goes and done
+        rows.append({"run": name, "goes": candidate.goes, "removed": is_removed, "why": candidate.why, "bytes": candidate.size})
+    sizes = [candidate.size for candidate in candidates if candidate.goes]
+    summary = f"{action} {len(sizes)} of {total} runs, {size_text(sum(sizes))}."
+    if sizes and not done:
+        summary += " Run the command again with --yes to remove them."
+    return Answer([*lines, summary], rows)
 
 
-def _rows(verdict: Mapping[str, Any], by: str) -> list[Mapping[str, Any]]:
+def _verdict_rows(verdict: Mapping[str, Any], by: str) -> list[Mapping[str, Any]]:
     rows = verdict.get(by)
-    return [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
+    if not isinstance(rows, list):
+        return []
+    return [row for row in rows if isinstance(row, dict)]

@@ -18,32 +18,29 @@ from votesync_cli.project.services import OUTPUT
 from votesync_cli.runs import store
 
 MIN_BYTES = 1024 * 1024  # smaller files are not worth it, so the runs of a class stay plain directories
-_CHUNK = 1024 * 1024
+_CHUNK_BYTES = 1024 * 1024
 
 
 def share_files(stage: Path, earlier: store.Run) -> None:
-    """Replace the files below `stage` by links to those of an earlier run, where these are equal or their beginning.
+    """Replace the files below `stage` by links to those of an earlier run, if those are identical or a prefix of them.
 
     Raises: VotesyncError, OSError.
     """
-    shared = list(_shareable(stage, earlier))
+    shared = list(_find_shareable_files(stage, earlier))
     lengths = {name: (earlier.path / name).stat().st_size for name in shared if _may_grow(name)}
     if not lengths.keys() <= earlier.lengths.keys():
         store.write_run(replace(earlier, lengths=lengths | dict(earlier.lengths)))  # before any of its files grows
     for name in shared:
-        _link(earlier.path / name, stage / name)
+        _append_and_link(earlier.path / name, stage / name)
 
 
-def _shareable(stage: Path, earlier: store.Run) -> Iterator[str]:
+def _find_shareable_files(stage: Path, earlier: store.Run) -> Iterator[str]:
     old_sizes = {name: status.st_size for name, status in store.files_of(earlier.path)}
     for name, status in store.files_of(stage):
         old_size = old_sizes.get(name, 0)
         is_unchanged_journal = name.startswith(f"{store.JOURNALS}/") and old_size == status.st_size
-        if (
-            old_size >= MIN_BYTES
-            and (_may_grow(name) or is_unchanged_journal)
-            and starts_with(stage / name, earlier.path / name)
-        ):
+        is_candidate = old_size >= MIN_BYTES and (_may_grow(name) or is_unchanged_journal)
+        if is_candidate and starts_with(stage / name, earlier.path / name):
             yield name
 
 
@@ -51,7 +48,7 @@ def _may_grow(name: str) -> bool:
     return name == OUTPUT or name.startswith(f"{store.HISTORY}/")
 
 
-def _link(old: Path, new: Path) -> None:
+def _append_and_link(old: Path, new: Path) -> None:
     """Append to `old` what `new` has beyond it, and make `new` another name of it."""
     link = new.with_name(f".{new.name}.link")
     try:
@@ -60,13 +57,13 @@ def _link(old: Path, new: Path) -> None:
         return  # this file system has no hard links, so the run keeps its own copy
     with new.open("rb") as source, link.open("ab") as target:
         source.seek(target.tell())
-        shutil.copyfileobj(source, target, _CHUNK)
+        shutil.copyfileobj(source, target, _CHUNK_BYTES)
     platform.sync_path(link)
     link.replace(new)
 
 
 def own_files(run: store.Run) -> store.Run:
-    """Give a run files of its own where later runs have continued them. Call this before its evidence is read.
+    """Give a run its own copies of the files that later runs have continued. Call this before its evidence is read.
 
     Raises: EnvironmentFault.
     """

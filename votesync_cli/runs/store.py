@@ -1,6 +1,6 @@
 """Recorded runs on disk: `.votesync/runs/<UTC time>/`.
 
-A run is a directory with `run.json`, its summary; a directory without one is not ours. `up` opens a run, `down` fills and
+A run is a directory with `run.json`, its summary; other directories are ignored. `up` opens a run, `down` fills and
 ends it. `latest` is a relative link to the newest one.
 """
 
@@ -46,7 +46,7 @@ REPORT = "report.html"
 OURS = frozenset({MARKER, COMPOSE, SETTINGS, VERDICT, DEEDS, REPORT, LOCK, *GATHERED})
 
 _FORMAT = 1
-_SHARING_FORMAT = 2  # of a run with `lengths`: older versions would take the bytes of later runs for its own
+_SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
 _NAME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ)(?:-(\d{1,6}))?\Z")
 _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
     **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
@@ -59,15 +59,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What `run.json` says. `kept` is when evidence was last gathered, `ended` when the cluster was removed.
-
-    `gathering`: the evidence was being replaced, so the files may not fit together. `size` says how much of output.txt the
-    other evidence covers, and `histories` how large the clients' histories were by then. `missing` says what was not kept, and
-    why; `cut_logs` names the services whose logs are incomplete. `copies` says how much of the file each node's copy had.
-    `chaos` names records under `.votesync/chaos/`. `continues` is the run whose file this one continued from byte `begins_at`
-    on. `final`: the evidence was gathered right before the cluster was removed. `dropped`: `down` removed the cluster without
-    gathering anything.
-    """
+    """The contents of `run.json`. The names of the fields are its keys."""
 
     path: Path
     project: str
@@ -75,21 +67,21 @@ class Run:
     nodes: int
     clients: int
     started: datetime
-    kept: datetime | None = None
-    ended: datetime | None = None
-    gathering: bool = False
+    kept: datetime | None = None  # when evidence was last gathered
+    ended: datetime | None = None  # when the cluster was removed
+    gathering: bool = False  # the evidence was being replaced, so the files may be inconsistent
     messages: int | None = None
     rounds: int | None = None
-    histories: Mapping[str, int] | None = None
-    size: int | None = None
-    missing: tuple[str, ...] = ()
-    chaos: tuple[str, ...] = ()
-    continues: str = ""
-    begins_at: int = 0
-    final: bool = False
-    dropped: bool = False
-    cut_logs: tuple[str, ...] = ()
-    copies: Mapping[int, int] = field(default_factory=dict)
+    histories: Mapping[str, int] | None = None  # the sizes of the clients' histories when `size` was measured
+    size: int | None = None  # how much of output.txt the other evidence covers
+    missing: tuple[str, ...] = ()  # what was not recorded, and why
+    chaos: tuple[str, ...] = ()  # names of records under `.votesync/chaos/`
+    continues: str = ""  # the run whose file this one continued
+    begins_at: int = 0  # the offset from which it continued that file
+    final: bool = False  # the evidence was gathered right before the cluster was removed
+    dropped: bool = False  # `down` removed the cluster without gathering anything
+    cut_logs: tuple[str, ...] = ()  # the services whose logs are incomplete
+    copies: Mapping[int, int] = field(default_factory=dict)  # how much of the file each node's copy had
     generation: int = 0  # how often the cluster had been recovered
     lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
 
@@ -100,7 +92,10 @@ class Run:
 
     @property
     def state(self) -> str:
-        """open (its cluster still exists), kept, half (gathering was interrupted), or without evidence: dropped, lost."""
+        """One of open (its cluster still exists), kept, half (gathering was interrupted), dropped and lost.
+
+        The last two have no evidence.
+        """
         if self.gathering:
             return "half"
         if self.ended is None:
@@ -110,24 +105,26 @@ class Run:
         return "dropped" if self.dropped else "lost"
 
     def to_json(self) -> dict[str, Any]:
-        """What stands in `run.json`."""
-        facts = {one.name: getattr(self, one.name) for one in fields(self) if one.name != "path"}
+        """Return the contents of `run.json`."""
+        facts = {run_field.name: getattr(self, run_field.name) for run_field in fields(self) if run_field.name != "path"}
         head = {"votesync": "run", "format": _SHARING_FORMAT if self.lengths else _FORMAT, "run": self.name}
         return head | {name: iso_time(value) if isinstance(value, datetime) else value for name, value in facts.items()}
 
 
 def now() -> datetime:
-    """The time, in whole seconds."""
+    """Return the current time in whole seconds."""
     return datetime.now(UTC).replace(microsecond=0)
 
 
 def iso_time(at: datetime | None) -> str | None:
-    """`2026-11-24T02:31:07Z`."""
-    return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ") if at is not None else None
+    """Format a time as `2026-11-24T02:31:07Z`."""
+    if at is None:
+        return None
+    return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def is_name(text: str) -> bool:
-    """Whether this is the name of a run."""
+    """Return whether this is the name of a run."""
     return _NAME.match(text) is not None
 
 
@@ -148,7 +145,7 @@ def make(runs: Path, at: datetime) -> Path:
 
 
 def read_json(path: Path) -> dict[str, Any]:
-    """The object in a file; empty if the file is missing or damaged."""
+    """Return the object in a file; empty if the file is missing or damaged."""
     try:
         return json_object(path.read_bytes())
     except OSError:
@@ -156,15 +153,16 @@ def read_json(path: Path) -> dict[str, Any]:
 
 
 def read_run(path: Path) -> Run | None:
-    """The run in this directory; None if it has no valid `run.json`."""
+    """Return the run in this directory; None if it has no valid `run.json`."""
     data = read_json(path / MARKER)
     if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / MARKER).is_symlink():
         return None
-    if "cut_logs" not in data and data.get("missing"):  # by an older version: it may have been any of them
+    if "cut_logs" not in data and data.get("missing"):  # older versions did not record which logs are incomplete
         data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
     try:
-        values = {one.name: data[one.name] for one in fields(Run) if data.get(one.name) is not None}
-        return Run(path, **values | {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values})
+        values = {run_field.name: data[run_field.name] for run_field in fields(Run) if data.get(run_field.name) is not None}
+        parsed = {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values}
+        return Run(path, **values | parsed)
     except (ValueError, TypeError, AttributeError):
         return None
 
@@ -189,46 +187,51 @@ def write_run(run: Run) -> Run:
 
 
 def all_runs(runs: Path) -> list[Run]:
-    """All runs in a directory that this version can read, oldest first; links are not followed."""
-    records = (read_run(runs / name) for name in _names(runs))
+    """Return all runs in a directory that this version can read, oldest first; links are not followed."""
+    records = (read_run(runs / name) for name in _list_run_names(runs))
     return [run for run in records if run is not None]
 
 
-def _names(runs: Path) -> list[str]:
+def _list_run_names(runs: Path) -> list[str]:
     try:
         with os.scandir(runs) as entries:
             names = [entry.name for entry in entries if is_name(entry.name) and entry.is_dir(follow_symlinks=False)]
     except OSError:
         return []
-    return sorted(names, key=_order)
+    return sorted(names, key=_name_sort_key)
 
 
 def project_runs(project: ComposeProject) -> list[Run]:
-    """The runs of one project, oldest first."""
+    """Return the runs of one project, oldest first."""
     return [run for run in all_runs(project.state_dir / RUNS) if run.project == project.name]
 
 
 def current(project: ComposeProject) -> Run | None:
-    """The run of the current cluster, if one is open."""
+    """Return the run of the current cluster, if one is open."""
     return next((run for run in reversed(project_runs(project)) if run.ended is None), None)
 
 
 def left_behind(project: ComposeProject) -> list[Run]:
-    """The runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
-    runs, output = project_runs(project), project.output
-    if not runs or not has_all_votes(runs[-1]) or not output.is_file() or output.stat().st_size > (runs[-1].size or 0):
+    """Return the runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
+    runs = project_runs(project)
+    if not runs:
         return []
-    if runs[-1].generation != current_generation(project):
+    last = runs[-1]
+    output = project.output
+    if not has_all_votes(last) or not output.is_file() or output.stat().st_size > (last.size or 0):
         return []
-    return [*before(runs[-1]), runs[-1]]
+    if last.generation != current_generation(project):
+        return []
+    return [*before(last), last]
 
 
 def point_latest(runs: Path) -> None:
-    """Point `latest` to the newest run. Without it, where links are not possible, the newest run is found all the same.
+    """Point `latest` to the newest run. If the file system has no links, `latest_run` still finds that run.
 
     A file or directory of this name is left alone.
     """
-    link, records = runs / LATEST, all_runs(runs)
+    link = runs / LATEST
+    records = all_runs(runs)
     if link.exists() and not link.is_symlink():
         return
     with contextlib.suppress(OSError):
@@ -243,22 +246,26 @@ def point_latest(runs: Path) -> None:
 
 
 def latest(runs: Path) -> Run | None:
-    """The run that `latest` points to, or else the newest."""
+    """Return the run that `latest` points to, or else the newest."""
     with contextlib.suppress(OSError):
         target = Path(os.readlink(runs / LATEST))
         run = read_run(runs / target.name) if is_name(target.name) else None
         if run is not None:
             return run
-    return next(iter(reversed(all_runs(runs))), None)
+    records = all_runs(runs)
+    return records[-1] if records else None
 
 
 def find_run(text: str, runs: Path) -> Run:
-    """The run that `latest`, a name or the beginning of one stands for.
+    """Find a run by its name, by a prefix of its name, or as `latest`.
 
-    Raises: UsageError, EnvironmentFault where a later version recorded it.
+    Raises: UsageError, EnvironmentFault if a later version recorded it.
     """
-    present = _names(runs)
-    for name in present[-1:] if text == LATEST else [name for name in present if text and name.startswith(text)]:
+    present = _list_run_names(runs)
+    candidates = [name for name in present if text and name.startswith(text)]
+    if text == LATEST:
+        candidates = present[-1:]
+    for name in candidates:
         check_readable(runs / name)
     records = all_runs(runs)
     if not records:
@@ -266,17 +273,17 @@ def find_run(text: str, runs: Path) -> Run:
     if text == LATEST and (newest := latest(runs)) is not None:
         return newest
     exact = [run for run in records if run.name == text]
-    fitting = exact or [run for run in records if text and run.name.startswith(text)]
-    if len(fitting) == 1:
-        return fitting[0]
-    names = ", ".join(run.name for run in (fitting or records)[-5:])
-    if fitting:
-        raise UsageError(f"{len(fitting)} runs start with {text!r}.", f"Be more specific: {names}.")
+    matching = exact or [run for run in records if text and run.name.startswith(text)]
+    if len(matching) == 1:
+        return matching[0]
+    names = ", ".join(run.name for run in (matching or records)[-5:])
+    if matching:
+        raise UsageError(f"{len(matching)} runs start with {text!r}.", f"Be more specific: {names}.")
     raise UsageError(f"There is no run {text!r}.", f"Use latest, or one of: {names}.")
 
 
 def before(run: Run) -> list[Run]:
-    """The earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
+    """Return the earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
 
     If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing. After a
     recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
@@ -293,7 +300,7 @@ def before(run: Run) -> list[Run]:
 
 
 def has_all_votes(run: Run) -> bool:
-    """Whether the vote logs of all nodes were kept completely."""
+    """Return whether the vote logs of all nodes were kept completely."""
     logs = {log.stem for log in (run.path / VOTES).glob("[!.]*.log")}
     return run.state == "kept" and run.final and len(logs) == run.nodes and logs.isdisjoint(run.cut_logs)
 
@@ -303,43 +310,44 @@ def has_all_votes(run: Run) -> bool:
 
 @contextlib.contextmanager
 def or_note(what: str) -> Iterator[None]:
-    """If the block fails, say so in a note and go on: no verb fails because its run cannot be recorded."""
+    """Print a note if the block fails, and continue: no command fails because its run cannot be recorded."""
     try:
         yield
     except VotesyncError as error:
         say(f"note: {what}: {error.message}")
     except OSError as error:
-        say(f"note: {what}: {error.strerror or error}{f' ({error.filename})' if error.filename else ''}.")
+        filename = f" ({error.filename})" if error.filename else ""
+        say(f"note: {what}: {error.strerror or error}{filename}.")
 
 
 def copy_path(run: Path, node: int) -> Path:
-    """Where a node's copy of the file is if it was different. Otherwise, it is the beginning of output.txt."""
+    """Return where a node's copy of the file is recorded. It exists only if the copy is not a prefix of output.txt."""
     return run / COPIES / f"node_{node}.txt"
 
 
 def verdict_of(path: Path) -> Mapping[str, Any]:
-    """What `verify` and `chaos` said last, from `verdict.json`; empty if neither has run."""
+    """Return the last results of `verify` and `chaos` from `verdict.json`; empty if neither has run."""
     return read_json(path / VERDICT)
 
 
-def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], at: datetime) -> None:
-    """Record what `verify` or `chaos` said; `rows` is what it prints with --json. The other one's verdict stays.
+def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], moment: datetime) -> None:
+    """Record the result of `verify` or `chaos`; `rows` is what it prints with --json. The other one's verdict stays.
 
     Raises: EnvironmentFault.
     """
-    before = {key: value for key, value in verdict_of(run.path).items() if key in {"verify", "chaos"}}
-    word = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
-    data = {"verdict": word, "by": by, "at": iso_time(at), **before, by: [_without_places(row) for row in rows]}
+    previous = {key: value for key, value in verdict_of(run.path).items() if key in {"verify", "chaos"}}
+    verdict = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
+    data = {"verdict": verdict, "by": by, "at": iso_time(moment), **previous, by: [_strip_directories(row) for row in rows]}
     write_file(run.path / VERDICT, json.dumps(data, indent=1, ensure_ascii=False, default=str) + "\n")
 
 
-def _without_places(row: Mapping[str, Any]) -> dict[str, Any]:
-    """A row without directories of this machine, since a packed run is for others."""
+def _strip_directories(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row without directories of this machine, since a packed run is for others."""
     return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
 
 
 def open_plain(path: Path) -> BinaryIO:
-    """Open a file to read; a link in its place is an error.
+    """Open a file for reading, and fail if it is a symbolic link.
 
     Raises: OSError.
     """
@@ -349,7 +357,7 @@ def open_plain(path: Path) -> BinaryIO:
 
 
 def files_of(path: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """Every regular file below a directory, by relative name; links are not followed."""
+    """Yield the relative name and the status of every regular file below a directory; links are not followed."""
     for root, directories, names in os.walk(path):
         directories[:] = sorted(name for name in directories if not name.startswith(DRAFT))
         for name in sorted(names):
@@ -361,10 +369,10 @@ def files_of(path: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 
 def disk_size(path: Path) -> int:
-    """Bytes that a run takes on the disk. A file that several runs share is divided among them."""
+    """Return the bytes that a run takes on the disk. A file that several runs share is divided among them."""
     return sum(platform.disk_space(status) // max(1, status.st_nlink) for _, status in files_of(path))
 
 
-def _order(name: str) -> tuple[str, int]:
+def _name_sort_key(name: str) -> tuple[str, int]:
     match = _NAME.match(name)
     return (match[1], int(match[2] or 1)) if match else (name, 0)
