@@ -103,6 +103,6 @@ def test_where_nothing_is_redrawn_a_live_view_says_what_has_changed(capsys):
 
     watch([made("follower"), made("follower"), made("candidate")], Common(no_color=True, plain=True))
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0] == "lab: no node leads, 3 of 3 nodes healthy"
+    assert lines[0] == "lab: no leader, 3 of 3 nodes healthy"
     assert lines[-3:] == [f"node {n}: candidate, healthy" for n in range(3)]
     assert len([line for line in lines if line.startswith("node 0: ")]) == 2

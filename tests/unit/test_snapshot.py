@@ -132,15 +132,15 @@ def picture(shown: Board, width: int = 100, height: int = 40) -> list[str]:
 def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links():
     shown = picture(partitioned())
     assert [line for line in shown if line.startswith("fault")] == ["fault: partition 0 / 1,2"]
-    assert shown[-1] == "22:13:20 nodes 0, 1 and 2: fault partition 0 / 1,2"
+    assert shown[-1] == "22:13:20 nodes 0, 1 and 2: fault injected: partition 0 / 1,2"
     start = shown.index(next(line for line in shown if line.startswith("NODE"))) + 1
     assert [line.partition(" to ")[2] for line in shown[start : start + 3]] == ["1,2", "0,2", "0"]
 
 
 def test_the_last_writer_is_shown_if_no_node_is_writing():
     still = replace(a_board(), turn=None)
-    assert "writer: none (idle); round 8 was written by 0→1" in picture(still)
-    assert any(line.startswith("writer: none (no node leads a majority)") for line in picture(replace(still, leader=None)))
+    assert "writer: none (idle); round 8 was written by node 0→1" in picture(still)
+    assert any(line.startswith("writer: none (no leader with a majority)") for line in picture(replace(still, leader=None)))
 
 
 def test_the_exit_code_shows_whether_a_majority_is_healthy():
@@ -212,5 +212,5 @@ def test_plain_prints_only_changes():
     assert [line.split(":")[0] for line in board_changes(before, replace(before, nodes=healthy), UTC)] == ["node 2"]
     later = replace(before, happenings=(*before.happenings, happening("step_down", 1, 3, EPOCH + 3, reason="asked")))
     assert list(board_changes(before, later, UTC)) == ["22:13:23 node 1 steps down: asked"]
-    assert list(board_changes(before, replace(before, leader=None), UTC)) == ["no node leads"]
+    assert list(board_changes(before, replace(before, leader=None), UTC)) == ["no leader"]
     assert list(board_changes(before, replace(before, faults=()), UTC)) == ["fault: none"]

@@ -8,7 +8,7 @@ import pytest
 from tests.unit import snapshot
 from tests.unit.result_maker import results
 from votesync_cli.result import Part, Quote, Table
-from votesync_cli.views.page import BAR, text, words
+from votesync_cli.views.page import MAX_BAR_WIDTH, text, words
 from votesync_cli.votes.text import list_text, spelled_out
 
 RESULTS = results()
@@ -44,7 +44,7 @@ def test_no_word_is_lost(verb, width):
 
 def test_bars_use_the_available_width():
     table = Table(("n",), (("1",), ("2",)), frozenset({"n"}), (1.0, 0.5))
-    assert [text([table], width).count("█") for width in (200, 13)] == [BAR + BAR // 2, 10 + 5]
+    assert [text([table], width).count("█") for width in (200, 13)] == [MAX_BAR_WIDTH + MAX_BAR_WIDTH // 2, 10 + 5]
 
 
 def test_bars_come_after_the_numbers():

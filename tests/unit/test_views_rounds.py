@@ -86,7 +86,7 @@ def test_rows_are_as_wide_as_their_header(nodes, width):
 
 def test_a_sampled_table_says_so():
     assert RoundTable(range(5)).sampled(3120.4, 50) == "── 3,120 rounds/s, showing 1 of 50"
-    assert Sentences().sampled(40, 1) == "40 rounds a second, showing all again"
+    assert Sentences().sampled(40, 1) == "40 rounds a second, showing all rounds again"
 
 
 def test_a_round_without_a_logged_proposal_is_marked():
@@ -96,7 +96,7 @@ def test_a_round_without_a_logged_proposal_is_marked():
     maker.elect(1)
     maker.burst()
     text = shown(read(maker), nodes=3)
-    assert "its proposal is in no log; node 1 saw it written in term 2" in text
+    assert "proposal not found in the logs; node 1 saw it written in term 2" in text
 
 
 def test_losing_a_node_is_reported_in_one_line():

@@ -1,1 +1,1 @@
-"""The terminal: the only importer of rich and textual."""
+"""Terminal output. This is the only package that imports rich and textual."""

@@ -16,24 +16,26 @@ from votesync_cli.views.page import grid
 from votesync_cli.views.terminal import console
 from votesync_cli.votes.text import sparkline
 
-PIECE = 4 * 1024 * 1024  # bytes read at once
+CHUNK_BYTES = 4 * 1024 * 1024
 
 
 def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Live:
-    """A display that reads what was appended to the shared file twice a second, in a thread of its own."""
-    paper, file, meter = console(sys.stderr, color=color), project.output, FileMeter([node.id for node in project.nodes])
-    start, began = file.stat().st_size if file.exists() else 0, time.monotonic()
+    """Return a display that reads the new part of the shared file twice a second, in a thread of its own."""
+    stderr = console(sys.stderr, color=color)
+    file = project.output
+    meter = FileMeter([node.id for node in project.nodes])
+    start_offset = file.stat().st_size if file.exists() else 0
+    start_time = time.monotonic()
 
     def draw() -> Group:
         with contextlib.suppress(OSError), file.open("rb") as stream:
-            stream.seek(start + meter.size)
-            while piece := stream.read(PIECE):
-                meter.feed(piece)
-        table, sentence = meter.look(time.monotonic() - began)
-        return Group(
-            grid(table, paper.width), Text(sparkline(meter.rates), "yes"), Text(f"{sentence}  of {seconds:g} s", "dim")
-        )
+            stream.seek(start_offset + meter.size)
+            while chunk := stream.read(CHUNK_BYTES):
+                meter.feed(chunk)
+        table, summary = meter.look(time.monotonic() - start_time)
+        rates = Text(sparkline(meter.rates), "yes")
+        return Group(grid(table, stderr.width), rates, Text(f"{summary}  of {seconds:g} s", "dim"))
 
     return Live(
-        console=paper, get_renderable=draw, refresh_per_second=2, transient=True, redirect_stdout=False, redirect_stderr=False
+        console=stderr, get_renderable=draw, refresh_per_second=2, transient=True, redirect_stdout=False, redirect_stderr=False
     )

@@ -1,8 +1,8 @@
-"""From the nodes' log lines to what `tail` prints: a reader thread, the stream of votes, the past and the present.
+"""The pipeline of `tail`: reads the nodes' log lines, orders them, selects from them, and passes them to an output.
 
-The thread reads the lines and leaves out those that nobody will see; the main thread decodes, orders and prints, ten
-times a second at most. When it cannot keep up, the reader waits: nodes write to their log and to nobody who reads it,
-so a slow terminal or pipe never slows the cluster.
+A thread reads the lines and drops those that will not be shown. The main thread decodes, orders and prints, at most ten
+times a second. If it cannot keep up, the reader waits. Nodes write to their log and not to its readers, so a slow
+terminal or pipe never slows the cluster.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from votesync_cli.votes.voters import VoterHistory
 
-REDRAW = 0.1  # seconds between two looks at what has come
-SETTLED = 0.5  # seconds without a line after which the past is over
-QUIET = 1.5  # seconds without a line after which there may be a reason for it
-MOST_BETWEEN = 1000  # happenings of the past that are kept
-SAY_AGAIN = 10.0  # seconds after which a sampled table says again that it is one
+REDRAW = 0.1  # between two updates of the output
+SETTLED = 0.5  # without a line, after which all old lines are assumed to have been read
+QUIET = 1.5  # without a line, after which `tail` tries to explain why
+MOST_BETWEEN = 1000  # cluster events that the backlog holds besides its rounds
+SAY_AGAIN = 10.0  # between repetitions of the note that rounds are sampled
 
 
 class Output(Protocol):
@@ -48,62 +48,65 @@ class Output(Protocol):
 
 
 class JsonOutput:
-    """JSON Lines: all rounds, all happenings."""
+    """Prints all rounds and cluster events as JSON Lines."""
 
     def items(self, items: Sequence[Item]) -> None:
-        """One object a line."""
+        """Print one object per line."""
         sys.stdout.write("".join(json.dumps(item.to_json(), ensure_ascii=False) + "\n" for item in items))
         sys.stdout.flush()
 
     def sampled(self, sampler: Sampler) -> None:
-        """Nothing is ever left out here."""
+        """Do nothing: JSON output is never sampled."""
 
     def finish(self) -> None:
-        """Every line is complete."""
+        """Do nothing: every line is already complete."""
 
 
 class LastRounds:
-    """The past, of which only the last `keep` rounds are shown (None: all); then it lets everything through.
+    """Holds back old items and keeps only the last `keep` rounds of them (None: all). Once released, it passes everything on.
 
-    Where no rounds are wanted, `counted` is what is counted instead.
+    If no rounds are selected, items of the type `counted` are counted instead.
     """
 
     def __init__(self, keep: int | None, counted: type[Item] = RoundView) -> None:
-        self._keep = keep
+        self._limit = keep or 0
         self._counted = counted
-        self._kept: deque[Item] = deque()
-        self._rounds = 0
+        self._held: deque[Item] = deque()
+        self._held_count = 0
         self.over = keep is None
 
     def take(self, items: Iterable[Item], until: float) -> list[Item]:
-        """What may be shown by now; the past is over with the first item whose time is `until` or later."""
-        out: list[Item] = []
+        """Return the items to show now. The first item whose time is `until` or later releases the backlog."""
+        shown: list[Item] = []
         for item in items:
             if not self.over and item.ts >= until:
-                out += self.end()
+                shown += self.end()
             if self.over:
-                out.append(item)
+                shown.append(item)
             else:
                 self._hold(item)
-        return out
+        return shown
 
     def end(self) -> list[Item]:
-        """The past is over: what was kept of it."""
+        """Stop holding items back, and return those that were held."""
         self.over = True
-        kept = list(self._kept)
-        self._kept.clear()
-        return kept
+        held = list(self._held)
+        self._held.clear()
+        return held
 
     def _hold(self, item: Item) -> None:
-        self._kept.append(item)
-        self._rounds += isinstance(item, self._counted)
-        while self._rounds > (self._keep or 0) or len(self._kept) > (self._keep or 0) + MOST_BETWEEN:
-            self._rounds -= isinstance(self._kept.popleft(), self._counted)
+        self._held.append(item)
+        if isinstance(item, self._counted):
+            self._held_count += 1
+        while self._held_count > self._limit or len(self._held) > self._limit + MOST_BETWEEN:
+            oldest = self._held.popleft()
+            if isinstance(oldest, self._counted):
+                self._held_count -= 1
 
 
 @dataclass
 class Show:
-    """From log lines to what is printed."""
+    """The stages between log lines and the output. Items older than `live_from` (Unix seconds) go to the backlog."""
 
     stream: VoteStream
     selection: Selection
@@ -115,56 +118,60 @@ class Show:
     rounds: int = 0
 
     def print(self, items: Iterable[Item]) -> None:
-        """Print what is wanted of these."""
+        """Print the items that are selected, unless the backlog holds them back."""
         wanted = []
         for item in items:
             self.voters.observe(item)
             if self.selection.has(item):
                 wanted.append(item)
-        self._put(self.past.take(wanted, self.began))
+        self._write(self.past.take(wanted, self.began))
 
     def end_past(self) -> None:
-        """Print what was kept of the past, if that is not done."""
-        self._put(self.past.end())
+        """Print the items that the backlog still holds."""
+        self._write(self.past.end())
 
-    def _put(self, items: Sequence[Item]) -> None:
+    def _write(self, items: Sequence[Item]) -> None:
         if items:
             self.is_empty = False
-            self.rounds += sum(isinstance(item, RoundView) for item in items)
+            self.rounds += sum(1 for item in items if isinstance(item, RoundView))
             self.output.items(items)
 
 
-def read_all(lines: Iterator[LogLine], show: Show, written: Callable[[int], int] | None = None) -> int:
-    """All that is there, then the end: all of it is the past, also what comes while it is read, or is dated ahead.
+def read_all(lines: Iterator[LogLine], pipeline: Show, written: Callable[[int], int] | None = None) -> int:
+    """Print the logs up to their current end, and return the exit code.
 
-    The logs of a cluster that writes do not end with the same round, so that rounds at the end seem open. `written` is given
-    the last of them, and returns up to which round the cluster has written by now: those are left out.
+    While a cluster writes, its logs do not all end with the same round, so the last rounds seem unfinished. `written` is called
+    with the last of those, and returns up to which round the cluster has written by now. The rounds up to there are left out.
     """
-    show.began = math.inf
+    pipeline.began = math.inf  # all items are backlog, even those that are logged meanwhile or dated in the future
     for number, line in enumerate(lines):
-        if '"event":"turn"' not in line.line:
-            show.stream.read(line.line)
+        if '"event":"turn"' not in line.line:  # `tail` takes the turns from the grants, so these need no decoding
+            pipeline.stream.read(line.line)
         if number % 500 == 0:
-            show.print(show.stream.take())
-    show.print(show.stream.take())
-    rest = show.stream.close()
-    last = max(map(_open_round, rest), default=0)
-    done = written(last) if last and written is not None else 0
-    show.print(item for item in rest if not 0 < _open_round(item) <= done)
-    show.end_past()
-    show.output.finish()
-    if show.is_empty:
+            pipeline.print(pipeline.stream.take())
+    pipeline.print(pipeline.stream.take())
+    remaining = pipeline.stream.close()
+    last_unwritten = max(map(_unwritten_round, remaining), default=0)
+    written_by_now = 0
+    if last_unwritten and written is not None:
+        written_by_now = written(last_unwritten)
+    pipeline.print(item for item in remaining if not 0 < _unwritten_round(item) <= written_by_now)
+    pipeline.end_past()
+    pipeline.output.finish()
+    if pipeline.is_empty:
         say("No matching rounds or events.")
     return 0
 
 
-def _open_round(item: Item) -> int:
-    """The number of a round that is not in the file yet, as far as the logs tell; 0 for all else."""
-    return item.round if isinstance(item, RoundView) and item.state in ("open", "decided") else 0
+def _unwritten_round(item: Item) -> int:
+    """Return the number of a round that the logs do not show as written yet, and 0 for any other item."""
+    if isinstance(item, RoundView) and item.state in ("open", "decided"):
+        return item.round
+    return 0
 
 
 def while_output_is_open(lines: Iterator[LogLine]) -> Iterator[LogLine]:
-    """Yield the lines until they end. While none comes, end the command if nobody reads its output any more."""
+    """Yield the lines until they end. While waiting, end the command if its output has been closed."""
     reader = LogThread(lines, Sampler())
     reader.start()
     with contextlib.suppress(EOFError):
@@ -174,33 +181,43 @@ def while_output_is_open(lines: Iterator[LogLine]) -> Iterator[LogLine]:
 
 
 def follow_logs(
-    lines: Iterator[LogLine], show: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
+    lines: Iterator[LogLine], pipeline: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
 ) -> int:
-    """What is there and what comes, until the logs end or nobody reads. `why_quiet`: why nothing comes, if that is known."""
-    platform.let_others_go_first(NICE)  # the nodes, where they are on this machine
+    """Print old and new rounds until the logs end or the output is closed, and return the exit code.
+
+    `why_quiet` returns the reason why no lines arrive, or "" if it is not known.
+    """
+    platform.let_others_go_first(NICE)  # nodes on this machine get the processor first
     reader = LogThread(lines, sampler)
     reader.start()
-    heard = announced = time.monotonic()
-    asked, explained_at, ended = 0.0, -1, False
-    while not ended:
+    last_line_at = time.monotonic()
+    last_sampling_note_at = last_line_at
+    last_asked_at = 0.0
+    rounds_when_explained = -1  # a pause is explained only once, until there are new rounds
+    has_ended = False
+    while not has_ended:
         try:
             for line in reader.lines(REDRAW):
-                heard = time.monotonic()
-                show.stream.read(line.line, heard)
+                last_line_at = time.monotonic()
+                pipeline.stream.read(line.line, last_line_at)
         except EOFError:
-            ended = True
+            has_ended = True
         now = time.monotonic()
-        show.print(show.stream.close() if ended else show.stream.take(now))
-        if ended or now - heard > SETTLED:
-            show.end_past()
-        if sample and show.past.over and (sampler.look(now) or (sampler.every > 1 and now - announced > SAY_AGAIN)):
-            announced = now
-            show.output.sampled(sampler)
-        if now - max(heard, asked) > QUIET and show.past.over and show.rounds != explained_at:  # once after each last round
-            asked = now
-            if why := why_quiet():
-                explained_at = show.rounds
-                show.output.finish()
-                say(why)
+        pipeline.print(pipeline.stream.close() if has_ended else pipeline.stream.take(now))
+        if has_ended or now - last_line_at > SETTLED:
+            pipeline.end_past()
+        if sample and pipeline.past.over:
+            has_changed = sampler.look(now)
+            is_note_due = sampler.every > 1 and now - last_sampling_note_at > SAY_AGAIN
+            if has_changed or is_note_due:
+                last_sampling_note_at = now
+                pipeline.output.sampled(sampler)
+        is_quiet = now - max(last_line_at, last_asked_at) > QUIET
+        if is_quiet and pipeline.past.over and pipeline.rounds != rounds_when_explained:
+            last_asked_at = now
+            if reason := why_quiet():
+                rounds_when_explained = pipeline.rounds
+                pipeline.output.finish()
+                say(reason)
         stop_if_output_is_closed()
     return 0

@@ -17,6 +17,7 @@ from votesync_cli.votes.blocks import Block
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.text import nodes_text
 from votesync_cli.votes.voters import VoterHistory
+from votesync_cli.votes.wording import REJECTION_REASONS
 
 MIN_WIDTH = 72  # terminal columns below which the messages would have no room
 MAX_WIDTH = 160
@@ -133,7 +134,9 @@ def describe_votes(view: RoundView, voters: Sequence[int] | None) -> Text:
     lines = [_count_votes(view, len(yes), voters)]
     if yes:
         lines.append(Text(f"yes: {', '.join(map(str, yes))}"))
-    lines += [Text(f"no: {node} ({_escape(view.votes[node].reason)})", "no") for node in no]
+    for node in no:
+        reason = view.votes[node].reason
+        lines.append(Text(f"no: {node} ({_escape(REJECTION_REASONS.get(reason, reason))})", "no"))
     if missing:
         lines.append(Text(f"no answer: {', '.join(map(str, missing))}", "late"))
     lines += [Text(note, "event") for note in endings(view)]
@@ -144,11 +147,13 @@ def describe_votes(view: RoundView, voters: Sequence[int] | None) -> Text:
 
 
 def _count_votes(view: RoundView, yes_count: int, voters: Sequence[int] | None) -> Text:
-    """Return "4 of 5: majority". Whether there was a majority is the leader's word, since a log may lack some votes."""
+    """Return e.g. "4 of 5: majority". The leader's log decides whether there was one, since votes may be missing."""
     is_decided = view.state in ("written", "decided")
     if voters is None:
         count = plural(yes_count, "vote")
-        return Text(f"{count}: majority", "good") if view.quorum_us is not None and is_decided else Text(count)
+        if is_decided and view.quorum_us is not None:
+            return Text(f"{count}: majority", "good")
+        return Text(count)
     count = f"{yes_count} of {len(voters)}"
     is_majority = 2 * yes_count > len(voters)
     if is_decided and is_majority:

@@ -16,173 +16,214 @@ from votesync_cli.views.terminal import WHOLE
 from votesync_cli.votes.events import Happening
 from votesync_cli.votes.rounds import KINDS, RoundView, VoteView
 from votesync_cli.votes.text import clock, count, duration, nodes_text, spelled_out
-from votesync_cli.votes.wording import fold, mood, sentence
+from votesync_cli.votes.wording import describe_rejection, fold, mood, sentence
 
-MARKS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
+VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
 VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 SILENT = VoteView("silent")
-LEGEND = "✓ yes  ~ late  ✗ no  · silent  2(0) turn of 2 written by 0"
-SINCE = "  2+9ms two messages, 9ms after the round's first"
+LEGEND = "✓ yes  ~ late yes  ✗ no  · no answer  2(0) node 0 wrote for node 2"
+DELAY_LEGEND = "  2+9ms two messages, 9ms after the first of the round"
 
-Styled = tuple[str, str]  # a line, and its style: with none the marks in it are coloured
+Styled = tuple[str, str]  # a line and its style; without a style, only its symbols are coloured
 
 
 class Layout(NamedTuple):
-    """What a table shows of each node: the number and time of its messages, and its vote."""
+    """How much detail a table shows of each node's messages and vote, and whether it has a time column."""
 
     messages: Literal["exact", "since", "count", "total"]
-    votes: Literal["full", "marks", "tally"]
+    votes: Literal["full", "symbols", "tally"]
     time: bool = False
 
 
 LAYOUTS = (
     Layout("exact", "full", time=True),
     Layout("since", "full", time=True),
-    Layout("since", "marks", time=True),
-    Layout("since", "marks"),
-    Layout("count", "marks"),
-    Layout("total", "marks"),
+    Layout("since", "symbols", time=True),
+    Layout("since", "symbols"),
+    Layout("count", "symbols"),
+    Layout("total", "symbols"),
     Layout("total", "tally"),
 )
-MESSAGES = {"exact": 20, "since": 9, "count": 3, "total": 0}  # columns of a node
-VOTE = 9  # columns of a vote that is written in full
-WRITERS = 9  # columns that the last column needs at least
+MESSAGE_CELL_WIDTHS = {"exact": 20, "since": 9, "count": 3, "total": 0}  # terminal columns per node
+FULL_VOTE_WIDTH = 9  # for a vote with its time or reason
+MIN_WRITERS_WIDTH = 9
 
 
 class RoundColumn(NamedTuple):
-    """A column; `under` is on the second line of the header."""
+    """A column of the table. `subtitle` is on the second line of the header."""
 
     title: str
     width: int
     cell: Callable[[RoundView], str]
-    under: str = ""
+    subtitle: str = ""
 
 
 class RoundTable:
-    """Rounds as rows that fit on `width` columns."""
+    """Formats each round as one row, in the most detailed layout that fits on `width` columns."""
 
     def __init__(self, nodes: Sequence[int], width: int = WHOLE, zone: tzinfo | None = None) -> None:
         self.width = width
         self._nodes = nodes
         self._zone = zone
-        for self._layout in LAYOUTS:
-            self._columns = self._of(self._layout)
-            if self._used + WRITERS <= width:
+        for layout in LAYOUTS:
+            self._layout = layout
+            self._columns = self._build_columns(layout)
+            if self._used_width + MIN_WRITERS_WIDTH <= width:
                 break
 
-    def _of(self, layout: Layout) -> list[RoundColumn]:
+    def _build_columns(self, layout: Layout) -> list[RoundColumn]:
         ids = [str(node) for node in self._nodes]
-        wide, room = MESSAGES[layout.messages], max(8, (MESSAGES[layout.messages] + 1) * len(ids) - 1)
-        return [
-            *([RoundColumn("time", 12, lambda view: clock(view.ts, self._zone))] if layout.time else []),
-            RoundColumn(" round", 6, lambda view: f"{view.round:>6}"),
-            RoundColumn("term", 4, lambda view: f"{'?' if view.term is None else view.term:>4}"),
-            RoundColumn("lead", 4, lambda view: f"{_leader(view):>4}"),
-            RoundColumn(" msgs", 5, lambda view: f"{count(view.count):>5}")
-            if layout.messages == "total"
-            else RoundColumn("messages", room, self._messages, " ".join(f"{name:<{wide}}" for name in ids)),
-            self._votes_column(layout.votes, ids),
-            RoundColumn("quorum", 6, lambda view: f"{duration(view.quorum_us):>6}"),
-            RoundColumn("bytes", 16, lambda view: "-" if view.size is None else f"{view.start}+{view.size}")
-            if layout.messages == "exact"
-            else RoundColumn("  bytes", 7, lambda view: f"{count(view.size):>7}"),
-        ]
+        columns = []
+        if layout.time:
+            columns.append(RoundColumn("time", 12, lambda view: clock(view.ts, self._zone)))
+        columns.append(RoundColumn(" round", 6, lambda view: f"{view.round:>6}"))
+        columns.append(RoundColumn("term", 4, lambda view: f"{'?' if view.term is None else view.term:>4}"))
+        columns.append(RoundColumn("lead", 4, lambda view: f"{_format_leader(view):>4}"))
+        if layout.messages == "total":
+            columns.append(RoundColumn(" msgs", 5, lambda view: f"{count(view.count):>5}"))
+        else:
+            cell_width = MESSAGE_CELL_WIDTHS[layout.messages]
+            width = max(len("messages"), (cell_width + 1) * len(ids) - 1)
+            subtitle = " ".join(f"{name:<{cell_width}}" for name in ids)
+            columns.append(RoundColumn("messages", width, self._format_messages, subtitle))
+        columns.append(self._votes_column(layout.votes, ids))
+        columns.append(RoundColumn("quorum", 6, lambda view: f"{duration(view.quorum_us):>6}"))
+        if layout.messages == "exact":
+            columns.append(RoundColumn("bytes", 16, lambda view: "-" if view.size is None else f"{view.start}+{view.size}"))
+        else:
+            columns.append(RoundColumn("  bytes", 7, lambda view: f"{count(view.size):>7}"))
+        return columns
 
     def _votes_column(self, form: str, ids: Sequence[str]) -> RoundColumn:
         if form == "tally":
-            return RoundColumn("votes", 5, lambda view: f"{sum(vote.kind == 'yes' for vote in view.votes.values())}/{len(ids)}")
-        gap, wide = (" ", VOTE) if form == "full" else ("", 1)
-        under = gap.join(f"{name[-wide:]:<{wide}}" for name in ids)
+            return RoundColumn("votes", 5, lambda view: f"{_count_yes_votes(view)}/{len(ids)}")
+        gap = " " if form == "full" else ""
+        cell_width = FULL_VOTE_WIDTH if form == "full" else 1
+        subtitle = gap.join(name[-cell_width:].ljust(cell_width) for name in ids)
 
-        def cells(view: RoundView) -> str:
-            return gap.join(f"{_vote(view.votes.get(node, SILENT))[:wide]:<{wide}}" for node in self._nodes)
+        def format_votes(view: RoundView) -> str:
+            cells = (_format_vote(view.votes.get(node, SILENT)) for node in self._nodes)
+            return gap.join(cell[:cell_width].ljust(cell_width) for cell in cells)
 
-        return RoundColumn("votes", max(5, len(under)), cells, under)
+        return RoundColumn("votes", max(len("votes"), len(subtitle)), format_votes, subtitle)
 
     @property
-    def _used(self) -> int:
+    def _used_width(self) -> int:
         return sum(column.width + 2 for column in self._columns)
 
     def legend(self) -> str:
-        """The meaning of the symbols, as far as one line has room."""
-        return (LEGEND + (SINCE if self._layout.messages == "since" else ""))[: self.width]
+        """Return the meaning of the symbols, with as many entries as fit on one line."""
+        legend = LEGEND
+        if self._layout.messages == "since":
+            legend += DELAY_LEGEND
+        while len(legend) > self.width and "  " in legend:
+            legend = legend.rpartition("  ")[0]
+        return legend[: self.width]
 
     def header(self) -> list[str]:
-        """The column headings, with the nodes' ids above their cells."""
+        """Return the column headings, with the nodes' ids above their cells."""
         titles = "".join(f"{column.title:<{column.width}}  " for column in self._columns) + "writers"
-        under = "".join(f"{column.under:<{column.width}}  " for column in self._columns).rstrip()
-        return [titles, under] if under else [titles]
+        subtitles = "".join(f"{column.subtitle:<{column.width}}  " for column in self._columns).rstrip()
+        return [titles, subtitles] if subtitles else [titles]
 
     def row(self, view: RoundView) -> list[Styled]:
-        """A round: its line, and below it the notes that the line has no room for."""
+        """Return the line of a round, followed by its notes if they do not fit on that line."""
         cells = "".join(f"{column.cell(view)[: column.width]:<{column.width}}  " for column in self._columns)
-        line, notes = cells + _writers(view, self.width - self._used), "; ".join(self._notes(view))
+        line = cells + _format_writers(view, self.width - self._used_width)
+        notes = "; ".join(self._list_notes(view))
         if len(line) + 2 + len(notes) <= self.width:
             return [(f"{line}  {notes}".rstrip(), "")]
-        return [(line, ""), *((part, "") for part in self._wrapped(f"{'':7}└ ", notes))]
+        return [(line, ""), *((part, "") for part in self._wrap(f"{'':7}└ ", notes))]
 
     def happenings(self, items: Sequence[Happening]) -> list[Styled]:
-        """The events between two rounds; what several nodes report is printed once."""
+        """Return the events between two rounds; what several nodes report is printed once."""
         lines = []
-        for folded in fold(items):
-            item = folded.happening
-            lead = f"── {clock(item.ts, self._zone)}  " if self.width >= 80 else "── "
-            has_term = item.kind != "leader" and item.before.term >= 0  # the links do not know any
-            term = f"  [term {item.term}]" if has_term else ""
-            lines += [(part, mood(item)) for part in self._wrapped(lead, sentence(folded) + term)]
+        for group in fold(items):
+            event = group.happening
+            prefix = f"── {clock(event.ts, self._zone)}  " if self.width >= 80 else "── "
+            has_term = event.kind != "leader" and event.before.term >= 0  # the log of the links has no terms
+            term = f"  [term {event.term}]" if has_term else ""
+            lines += [(part, mood(event)) for part in self._wrap(prefix, sentence(group) + term)]
         return lines
 
     def sampled(self, rate: float, every: int) -> str:
-        """The note that not every round is shown."""
-        return f"── {round(rate):,} rounds/s, showing {f'1 of {every}' if every > 1 else 'all again'}"
+        """Return the note that not every round is shown."""
+        return f"── {round(rate):,} rounds/s, showing {_describe_sample(every)}"
 
-    def _messages(self, view: RoundView) -> str:
-        form, first = self._layout.messages, view.earliest or 0
+    def _format_messages(self, view: RoundView) -> str:
+        form = self._layout.messages
+        round_earliest = view.earliest or 0
         cells = []
-        for got in map(view.messages.get, self._nodes):
-            if got is None:
+        for share in map(view.messages.get, self._nodes):
+            if share is None:
                 cells.append("·")
             elif form == "exact":
-                cells.append(f"{got.many}@{got.earliest}")
+                cells.append(f"{share.many}@{share.earliest}")
+            elif form == "since" and share.earliest > round_earliest:
+                cells.append(f"{share.many}+{duration(share.earliest - round_earliest)}")
             else:
-                later = form == "since" and got.earliest > first
-                cells.append(f"{got.many}+{duration(got.earliest - first)}" if later else str(got.many))
-        return " ".join(f"{cell:<{MESSAGES[form]}}" for cell in cells)
+                cells.append(str(share.many))
+        return " ".join(cell.ljust(MESSAGE_CELL_WIDTHS[form]) for cell in cells)
 
-    def _notes(self, view: RoundView) -> list[str]:
-        refusals = ((node, vote.reason) for node, vote in sorted(view.votes.items()) if vote.kind == "no")
+    def _list_notes(self, view: RoundView) -> list[str]:
         notes = endings(view)
-        notes += [f"node {node} voted no: {reason}" for node, reason in refusals if self._layout.votes != "full"]
-        return notes + ([f"{view.attempts} grants"] if view.attempts > 1 else [])
+        if self._layout.votes != "full":  # a full vote already has its reason
+            notes += _describe_no_votes(view)
+        return notes + _describe_attempts(view)
 
-    def _wrapped(self, lead: str, text: str) -> list[str]:
-        return textwrap.wrap(text, max(20 + len(lead), self.width), initial_indent=lead, subsequent_indent=" " * len(lead))
+    def _wrap(self, prefix: str, text: str) -> list[str]:
+        return textwrap.wrap(
+            text, max(20 + len(prefix), self.width), initial_indent=prefix, subsequent_indent=" " * len(prefix)
+        )
 
 
-def _leader(view: RoundView) -> str:
+def _format_leader(view: RoundView) -> str:
     if view.leader is None:
         return "?"
     return f"{view.leader}→{view.finisher}" if view.inherited else str(view.leader)
 
 
-def _vote(vote: VoteView) -> str:
-    return MARKS[vote.kind] + (vote.reason if vote.kind == "no" else "" if vote.us is None else duration(vote.us))
+def _format_vote(vote: VoteView) -> str:
+    symbol = VOTE_SYMBOLS[vote.kind]
+    if vote.kind == "no":
+        return symbol + vote.reason
+    if vote.us is None:
+        return symbol
+    return symbol + duration(vote.us)
 
 
-def _writers(view: RoundView, room: int) -> str:
-    """Whose turns were written, `2(0)` by somebody else; of many, as many as there is room for."""
+def _count_yes_votes(view: RoundView) -> int:
+    return sum(1 for vote in view.votes.values() if vote.kind == "yes")
+
+
+def _describe_no_votes(view: RoundView) -> list[str]:
+    votes = sorted(view.votes.items())
+    return [f"node {node} voted no: {describe_rejection(vote.reason)}" for node, vote in votes if vote.kind == "no"]
+
+
+def _describe_attempts(view: RoundView) -> list[str]:
+    return [f"{view.attempts} attempts to write"] if view.attempts > 1 else []
+
+
+def _describe_sample(every: int) -> str:
+    return f"1 of {every}" if every > 1 else "all rounds again"
+
+
+def _format_writers(view: RoundView, width: int) -> str:
+    """List the owners of the turns, shortened to `width`. `2(0)` means that node 0 wrote the turn of node 2."""
     names = [f"{turn.owner}({turn.writer})" if turn.stand_in is not None else str(turn.owner) for turn in view.turns]
-    total, text = len(names) + view.unlisted, "→".join(names) or "-"
+    total = len(names) + view.unlisted
+    text = "→".join(names) or "-"
     if view.unlisted:
         text += f"…+{view.unlisted}"
-    while len(text) > room and names:
+    while len(text) > width and names:
         names.pop()
         text = f"{'→'.join(names)}…+{total - len(names)}"
     return text
 
 
 def endings(view: RoundView) -> list[str]:
-    """How a round ended, if not as usual."""
+    """Return a note if a round did not end in the usual way, or else an empty list."""
     match view.state:
         case "replaced":
             return ["not decided: replaced by another round"]
@@ -191,57 +232,68 @@ def endings(view: RoundView) -> list[str]:
         case "open":
             return ["proposed; not known to be decided"]
         case _ if view.leader is None:
-            return [f"its proposal is in no log; node {view.finisher} saw it written in term {view.finished_term}"]
-        case _:
-            return [f"completed by node {view.finisher} in term {view.finished_term}"] if view.inherited else []
+            return [f"proposal not found in the logs; node {view.finisher} saw it written in term {view.finished_term}"]
+        case _ if view.inherited:
+            return [f"completed by node {view.finisher} in term {view.finished_term}"]
+    return []
 
 
 class Sentences:
-    """The same in words, one line per round or event."""
+    """Formats each round or event as one sentence, for `--plain`."""
 
     def __init__(self, zone: tzinfo | None = None) -> None:
         self._zone = zone
 
     def header(self) -> list[str]:
-        """Empty: sentences need no header."""
+        """Return no lines: sentences need no header."""
         return []
 
     def row(self, view: RoundView) -> list[Styled]:
-        """A round: who proposed what, who voted how, who wrote it."""
+        """Return the sentence for a round: who proposed what, who voted how, and who wrote it."""
         term = "" if view.term is None else f", term {view.term}"
-        summary = "; ".join([*_proposed(view), *_written(view), *endings(view)])
+        summary = "; ".join([*_describe_vote(view), *_describe_writes(view), *endings(view)])
         return [(spelled_out(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
 
     def happenings(self, items: Sequence[Happening]) -> list[Styled]:
-        """The events between two rounds."""
-        return [(f"{clock(one.happening.ts, self._zone)[:8]} {spelled_out(sentence(one))}", "") for one in fold(items)]
+        """Return the events between two rounds."""
+        return [(f"{clock(group.happening.ts, self._zone)[:8]} {spelled_out(sentence(group))}", "") for group in fold(items)]
 
     def sampled(self, rate: float, every: int) -> str:
-        """The note that not every round is shown."""
-        return f"{round(rate):,} rounds a second, showing {f'1 of {every}' if every > 1 else 'all again'}"
+        """Return the note that not every round is shown."""
+        return f"{round(rate):,} rounds a second, showing {_describe_sample(every)}"
 
 
-def _proposed(view: RoundView) -> list[str]:
-    who = f"node {view.leader} proposed" if view.leader is not None else "proposed"
-    gathered = ", ".join(f"{got.many} from node {node}" for node, got in sorted(view.messages.items()))
-    phrases = [
-        f"{who} {'? messages' if view.count is None else plural(view.count, 'message')}"
-        + (f" ({gathered})" if gathered else "")
-    ]
+def _describe_vote(view: RoundView) -> list[str]:
+    """Return phrases about the proposal of a round and the votes on it."""
+    messages = "? messages" if view.count is None else plural(view.count, "message")
+    proposal = f"proposed {messages}"
+    if view.leader is not None:
+        proposal = f"node {view.leader} {proposal}"
+    if view.messages:
+        shares = ", ".join(f"{share.many} from node {node}" for node, share in sorted(view.messages.items()))
+        proposal += f" ({shares})"
+    phrases = [proposal]
     for kind in KINDS:
         nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
         if kind == "no":
-            phrases += [f"node {node} voted no ({view.votes[node].reason})" for node in nodes]
+            phrases += _describe_no_votes(view)
         elif nodes:
             phrases.append(f"{nodes_text(nodes)} {VOTE_PHRASES[kind]}")
-    return phrases + ([f"majority after {duration(view.quorum_us)}"] if view.quorum_us is not None else [])
+    if view.quorum_us is not None:
+        phrases.append(f"majority after {duration(view.quorum_us)}")
+    return phrases
 
 
-def _written(view: RoundView) -> list[str]:
+def _describe_writes(view: RoundView) -> list[str]:
+    """Return phrases about who wrote a round, and where."""
     phrases = []
     if view.turns:
-        names = [f"{t.writer}" + (f" in place of {t.owner}" if t.stand_in is not None else "") for t in view.turns]
-        phrases.append(f"written by node {' then node '.join(names)}" + (f" and {view.unlisted} more" if view.unlisted else ""))
+        names = []
+        for turn in view.turns:
+            in_place_of = "" if turn.stand_in is None else f" in place of node {turn.owner}"
+            names.append(f"node {turn.writer}{in_place_of}")
+        unlisted = f" and {view.unlisted} more" if view.unlisted else ""
+        phrases.append(f"written by {' then '.join(names)}{unlisted}")
     if view.start is not None and view.end is not None:
         phrases.append(f"bytes {view.start:,} to {view.end:,}")
-    return phrases + ([plural(view.attempts, "grant")] if view.attempts > 1 else [])
+    return phrases + _describe_attempts(view)

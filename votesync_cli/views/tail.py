@@ -28,7 +28,7 @@ TABLE_BELOW = 5  # rounds per second below which it comes back
 
 
 class TailTable:
-    """Prints rounds and events as they come. Routine events are printed only if `asked` names them.
+    """Prints rounds and events. Routine events are printed only if `requested_kinds` names them.
 
     With a `table`, rounds are its rows while `is_dense` is false. Dense lines are not laid out by `rich.table`, which takes
     more than a millisecond for each: a recorded run has thousands, and a live view must not take processor time from the nodes.
@@ -47,11 +47,11 @@ class TailTable:
         self.is_dense = table is None
         self._console = console
         self._nodes = nodes
-        self._asked = asked
+        self._requested_kinds = asked
         self._zone = zone
         self._table = table
         self._renderer: RoundTable | Sentences = Sentences(zone) if plain else RoundTable(nodes, self._width, zone)
-        self._announced: set[tuple[Any, ...]] = set()
+        self._printed_since_round: set[tuple[Any, ...]] = set()
         self._has_title = False
         self._has_legend = plain
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
@@ -92,13 +92,13 @@ class TailTable:
     def _is_wanted(self, item: Item) -> bool:
         """Return whether to print an item: an event is not repeated before the next round."""
         if not isinstance(item, Happening):
-            self._announced.clear()
+            self._printed_since_round.clear()
             return True
-        if item.kind not in self._asked and item.is_minor:
+        if item.kind not in self._requested_kinds and item.is_minor:
             return False
         key = (*likeness(item), item.node)
-        is_repeated = key in self._announced
-        self._announced.add(key)
+        is_repeated = key in self._printed_since_round
+        self._printed_since_round.add(key)
         return not is_repeated
 
     def _close_table(self) -> list[str]:
@@ -147,7 +147,7 @@ class DenseWhenFast:
         """Print items in the form that suits the rate of the last seconds."""
         now = self._clock()
         self._printed_at.extend(now for item in items if isinstance(item, RoundView))
-        rate = sum(now - printed_at < RATE_WINDOW for printed_at in self._printed_at) / RATE_WINDOW
+        rate = sum(1 for printed_at in self._printed_at if now - printed_at < RATE_WINDOW) / RATE_WINDOW
         if rate > DENSE_ABOVE and not self._output.is_dense:
             self._output.print_note(f"── More than {DENSE_ABOVE} rounds a second: one line each (--no-dense keeps the table)")
             self._output.is_dense = True
@@ -168,7 +168,7 @@ class DenseWhenLong:
     def items(self, items: Sequence[Item]) -> None:
         """Print items, or hold them back until it is clear which form they get."""
         self._held += items
-        self._round_count += sum(isinstance(item, RoundView) for item in items)
+        self._round_count += sum(1 for item in items if isinstance(item, RoundView))
         if self._round_count <= MAX_TABLE_ROUNDS:
             return
         if not self._output.is_dense:

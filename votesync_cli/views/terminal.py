@@ -1,7 +1,7 @@
-"""The capabilities of a terminal: width, colours and characters. A pipe gets lines without colours, and unwrapped ones
-unless COLUMNS says how wide they may be.
+"""Adapts output to the width, colours and characters of a terminal.
 
-Colours say nothing that words and marks do not say too. Cyan, yellow and bold magenta can be told apart by the colour-blind.
+A pipe gets lines without colours, which are not wrapped unless COLUMNS is set. Colours only repeat what words and symbols
+already say. Cyan, yellow and bold magenta were chosen because colour-blind people can tell them apart.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from rich.theme import Theme
 from node_runtime import platform
 from votesync_cli import streams
 
-WHOLE = 100_000  # columns of a pipe: nothing is folded
-PIPED = 120  # columns of what would otherwise grow with the width, where nobody says how wide a pipe is
+WHOLE = 100_000  # for a pipe, so that no line is wrapped
+PIPED = 120  # for tables that would fill any width, in a pipe without COLUMNS
 STYLES = {"yes": "cyan", "good": "bold cyan", "late": "yellow", "event": "yellow", "no": "bold magenta", "bad": "bold magenta"}
 MARKS = re.compile(r"(?P<yes>[✓◆★▪][\w.]*)|(?P<late>[~○][\w.]*)|(?P<no>✗[\w.-]*)|(?P<event>[■█])")
 
@@ -30,33 +30,37 @@ verbatim_console = partial(Console, theme=Theme(STYLES), highlight=False, markup
 
 
 def console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
-    """A rich console that prints what it is given as it is, on the terminal's width, on COLUMNS, or on as many as it needs.
+    """Return a rich console without markup. Its width is that of the terminal, or COLUMNS, or unlimited.
 
     Sentences of `--plain` in a pipe are for programs, and never wrapped.
     """
     if isinstance(stream, io.TextIOWrapper) and stream.errors != streams.JSON:
         stream.reconfigure(errors=streams.SIGNS)
-    terminal = stream.isatty()
-    color = color and terminal and platform.understands_escapes(stream)
+    is_terminal = stream.isatty()
+    color = color and is_terminal and platform.understands_escapes(stream)
     columns = os.environ.get("COLUMNS", "")
-    wide = int(columns) if columns.isdecimal() and not plain else 0
-    width = None if terminal else wide or WHOLE
-    return verbatim_console(file=stream, width=width, force_terminal=terminal, color_system="standard" if color else None)
+    if is_terminal:
+        width = None  # rich measures it
+    elif columns.isdecimal() and not plain:
+        width = int(columns) or WHOLE
+    else:
+        width = WHOLE
+    return verbatim_console(file=stream, width=width, force_terminal=is_terminal, color_system="standard" if color else None)
 
 
-def print_lines(paper: Console, lines: Iterable[str]) -> None:
+def print_lines(output: Console, lines: Iterable[str]) -> None:
     """Print lines as they are.
 
-    Raises: BrokenPipeError where nobody reads any more.
+    Raises: BrokenPipeError if the output has been closed.
     """
-    paper.file.write("".join(f"{line}\n" for line in lines))
-    paper.file.flush()
+    output.file.write("".join(f"{line}\n" for line in lines))
+    output.file.flush()
 
 
-def painted(paper: Console, line: str, style: str = "") -> str:
-    """The line in a style, or with the marks in it coloured."""
-    if paper.color_system is None:
+def painted(output: Console, line: str, style: str = "") -> str:
+    """Return the line in a style. Without a style, colour only the symbols in it."""
+    if output.color_system is None:
         return line
     if style:
-        return paper.get_style(style).render(line, color_system=ColorSystem.STANDARD)
-    return MARKS.sub(lambda mark: painted(paper, mark[0], str(mark.lastgroup)), line)
+        return output.get_style(style).render(line, color_system=ColorSystem.STANDARD)
+    return MARKS.sub(lambda match: painted(output, match[0], str(match.lastgroup)), line)

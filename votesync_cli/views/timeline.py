@@ -1,6 +1,6 @@
 """The space-time diagram as text: time runs downwards, with a column for each lane.
 
-A round takes a few lines: its ballot, its decision with the votes that made it, each hold of the permission to write, its end.
+A round takes a few lines: its ballot, its decision with the votes, one line for each writer's turn, and its completion.
 """
 
 from __future__ import annotations
@@ -16,20 +16,24 @@ from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, Mark, Time
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.views.page import folded
 from votesync_cli.views.terminal import WHOLE, painted
-from votesync_cli.votes.events import Election, Grant, Vote
-from votesync_cli.votes.text import duration, list_text, spelled_out
+from votesync_cli.votes.events import Election, Fault, Grant, Heal, Vote
+from votesync_cli.votes.text import duration, nodes_text, spelled_out
 
-LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writes  ▪_written  ★_leads  ✗_trouble  ╎_fault"
-CUSTOM_LEGEND = "•_message,_answer  █_critical_section  ✗_trouble  ╎_fault"  # for nodes that log no votes
-LANES = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # what goes on in a lane -> how it is drawn
-LEFT = 18  # columns of the time and the round
-LEAST_TEXT, WIDEST, NARROWEST = 40, 8, 2
-IMPLIED = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "state", "peer_up"})
-TROUBLE = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
+# The underscores keep an entry on one line, and are printed as spaces.
+LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writing  ▪_written  ★_elected  ✗_problem  ╎_fault"
+CUSTOM_LEGEND = "•_message,_answer  █_critical_section  ✗_problem  ╎_fault"  # for nodes that log no votes
+LANE_SYMBOLS = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # by the state of the lane, in order of precedence
+LEFT_WIDTH = 18  # columns of the time and the round
+MIN_TEXT_WIDTH = 40
+MAX_LANE_WIDTH = 8
+MIN_LANE_WIDTH = 2
+# These events get no line of their own, because the arrows and bars of other lines show them.
+IMPLIED_KINDS = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "state", "peer_up"})
+PROBLEM_KINDS = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 
 class DiagramRow(NamedTuple):
-    """A line of the diagram, and whether a round begins with it or something was violated there, for those who jump."""
+    """A line of the diagram. The flags mark the lines that the keys of the full-screen view jump to."""
 
     line: str
     begins: bool = False
@@ -37,9 +41,9 @@ class DiagramRow(NamedTuple):
 
 
 class DiagramItem(NamedTuple):
-    """Something that happens on a lane (-1: on all of them), the other lanes that have to do with it, and the sign at each end.
+    """An event on a lane (-1: on all lanes), with its symbol and the other lanes that are involved.
 
-    Without a sign, the others have arrows' heads. `order` sorts what happens at the same time.
+    The other lanes get `other_symbol`, or an arrowhead if there is none. `order` sorts items that have the same time.
     """
 
     t: int
@@ -52,45 +56,49 @@ class DiagramItem(NamedTuple):
     other_sign: str = ""
 
 
-def lines(picture: Timeline, paper: Console) -> Iterator[str]:
-    """The whole diagram, its legend and the names of its lanes first."""
-    drawing = TextDiagram(picture, paper.width)
-    return (painted(paper, line) for line in chain(drawing.head, (row.line for row in drawing.rows())))
+def lines(timeline: Timeline, output: Console) -> Iterator[str]:
+    """Yield the lines of the diagram, starting with its legend and the names of its lanes."""
+    drawing = TextDiagram(timeline, output.width)
+    return (painted(output, line) for line in chain(drawing.head, (row.line for row in drawing.rows())))
 
 
-def spoken(picture: Timeline) -> Iterator[str]:
-    """The events in words, one per line."""
-    yield from map(spelled_out, picture.notes)
-    for item in items(picture):
-        lane = picture.lanes[item.lane] if item.lane >= 0 else "violation of"
-        who = "" if item.text.startswith(f"{lane} ") else f"{lane}: "
-        about = f", round {item.round}" if item.round is not None else ""
-        yield spelled_out(f"at {item.t / 1e6:.4f} s{about}: {who}{item.text}")
+def spoken(timeline: Timeline) -> Iterator[str]:
+    """Yield the events in words, one per line."""
+    yield from map(spelled_out, timeline.notes)
+    for item in items(timeline):
+        lane = timeline.lanes[item.lane] if item.lane >= 0 else "violation of"
+        subject = "" if item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
+        round_text = f", round {item.round}" if item.round is not None else ""
+        yield spelled_out(f"at {item.t / 1e6:.4f} s{round_text}: {subject}{item.text}")
 
 
-# --- what there is to say ---
+# --- the items of the diagram ---
 
 
-def items(picture: Timeline) -> list[DiagramItem]:
-    """All items in the order of time."""
+def items(timeline: Timeline) -> list[DiagramItem]:
+    """Return all items in the order of time."""
     arrows: dict[tuple[str, int | None], list[Arrow]] = defaultdict(list)
-    for arrow in picture.arrows:
+    for arrow in timeline.arrows:
         arrows[arrow.kind, arrow.round].append(arrow)
-    entries = [item for mark in picture.marks if (item := _of_mark(mark, arrows, picture)) is not None]
-    givers = {(a.round, a.to, a.arrives): a.lane for a in picture.arrows if a.kind in ("grant", "pass")}
-    entries += [_of_bar(bar, givers.get((bar.round, bar.lane, bar.start)), picture) for bar in picture.bars]
-    for band in picture.bands:
-        if band.kind == "paused" or (band.kind == "down" and not picture.has_votes):
+    entries = [item for mark in timeline.marks if (item := _item_for_mark(mark, arrows, timeline)) is not None]
+    grant_arrows = [arrow for arrow in timeline.arrows if arrow.kind in ("grant", "pass")]
+    granting_lanes = {(arrow.round, arrow.to, arrow.arrives): arrow.lane for arrow in grant_arrows}
+    entries += [_item_for_bar(bar, granting_lanes.get((bar.round, bar.lane, bar.start)), timeline) for bar in timeline.bars]
+    for band in timeline.bands:
+        if band.kind == "paused" or (band.kind == "down" and not timeline.has_votes):
             entries.append(DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
     entries += [
-        DiagramItem(broken.start, 0, -1, "", f"{broken.rule}: {broken.text}", broken.round) for broken in picture.violations
+        DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)
+        for violation in timeline.violations
     ]
     return sorted(entries, key=lambda item: (item.t, item.order))
 
 
-def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], picture: Timeline) -> DiagramItem | None:
-    def item_of(order: int, sign: str, others: Sequence[int] = (), other_sign: str = "", text: str = mark.text) -> DiagramItem:
-        return DiagramItem(mark.t, order, mark.lane, sign, text, mark.round, others, other_sign)
+def _item_for_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], timeline: Timeline) -> DiagramItem | None:
+    def make_item(
+        order: int, symbol: str, others: Sequence[int] = (), other_symbol: str = "", text: str = mark.text
+    ) -> DiagramItem:
+        return DiagramItem(mark.t, order, mark.lane, symbol, text, mark.round, others, other_symbol)
 
     def senders(kind: str) -> list[int]:
         return [arrow.lane for arrow in arrows[kind, mark.round] if arrow.to == mark.lane]
@@ -98,121 +106,162 @@ def _of_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], pict
     match mark.kind:
         case "ballot":
             sent = [arrow for arrow in arrows["ballot", mark.round] if arrow.lane == mark.lane]
-            began = min((arrow.t for arrow in sent), default=mark.t)  # before its leader logged it
-            return item_of(1, "■", [arrow.to for arrow in sent])._replace(t=began)
+            began = min((arrow.t for arrow in sent), default=mark.t)  # the leader sends a ballot before it logs it
+            return make_item(1, "■", [arrow.to for arrow in sent])._replace(t=began)
         case "decided":
-            return item_of(3, "◆", senders("vote"), "●")
+            return make_item(3, "◆", senders("vote"), "●")
         case "written":
             late = senders("late")
-            return item_of(6, "▪", late, "○", mark.text + (f"; late votes of {list_text(late)}" if late else ""))
+            late_note = f"; {nodes_text(late)} voted after the decision" if late else ""
+            return make_item(6, "▪", late, "○", mark.text + late_note)
         case "vote" if isinstance(mark.event, Vote) and not mark.event.ok:
-            return item_of(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
+            return make_item(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
         case "grant" if isinstance(mark.event, Grant) and mark.event.reason:
-            return item_of(4, "•")
+            return make_item(4, "•")
         case "leader":
-            voters = [a.lane for a in arrows["elects", None] if a.to == mark.lane and a.arrives == mark.t]
-            return item_of(3, "★", voters, "●", f"term {mark.term}: {mark.text}")
+            voters = [arrow.lane for arrow in arrows["elects", None] if arrow.to == mark.lane and arrow.arrives == mark.t]
+            return make_item(3, "★", voters, "●", f"{timeline.lanes[mark.lane]} {mark.text} in term {mark.term}")
         case "send":
-            return item_of(7, "•", [a.to for a in arrows["send", mark.round] if a.lane == mark.lane and a.t == mark.t])
+            return make_item(
+                7, "•", [arrow.to for arrow in arrows["send", mark.round] if arrow.lane == mark.lane and arrow.t == mark.t]
+            )
         case "ok":
-            return item_of(7, "•", [a.lane for a in arrows["ack", mark.round] if a.to == mark.lane and a.t == mark.t], "•")
+            return make_item(
+                7, "•", [arrow.lane for arrow in arrows["ack", mark.round] if arrow.to == mark.lane and arrow.t == mark.t], "•"
+            )
         case "turn" if mark.stale:
-            return item_of(5, "•")
-        case kind if kind in IMPLIED or (isinstance(mark.event, Election) and mark.event.pre):
+            return make_item(5, "•")
+        case kind if kind in IMPLIED_KINDS or (isinstance(mark.event, Election) and mark.event.pre):
             return None
+        case "fault" if isinstance(mark.event, Fault):
+            return make_item(4, "✗", text=f"{timeline.lanes[mark.lane]}: fault injected: {mark.event.detail}")
+        case "heal" if isinstance(mark.event, Heal):
+            return make_item(4, "•", text=f"{timeline.lanes[mark.lane]}: fault healed: {mark.event.fault}")
         case kind:
-            who = "" if mark.lane >= picture.nodes or kind == "timeout" else f"{picture.lanes[mark.lane]} "
-            return item_of(4, "✗" if kind in TROUBLE else "•", text=who + mark.text)
+            needs_subject = mark.lane < timeline.nodes and kind != "timeout"
+            subject = f"{timeline.lanes[mark.lane]} " if needs_subject else ""
+            return make_item(4, "✗" if kind in PROBLEM_KINDS else "•", text=subject + mark.text)
 
 
-def _of_bar(bar: Bar, giver: int | None, picture: Timeline) -> DiagramItem:
-    if not picture.has_votes:
-        length = f"is in the critical section for {duration(bar.end - bar.start)}"
-        text = f"{picture.lanes[bar.lane]} {length if bar.sure else 'enters the critical section, and prints no LEAVE'}"
+def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> DiagramItem:
+    length = duration(bar.end - bar.start)
+    if not timeline.has_votes:
+        if bar.sure:
+            text = f"{timeline.lanes[bar.lane]} is in the critical section for {length}"
+        else:
+            text = f"{timeline.lanes[bar.lane]} enters the critical section, and prints no LEAVE"
         return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round)
-    text = f"holds {turns_text(bar.turn, bar.upto)} for {'' if bar.sure else 'about '}{duration(bar.end - bar.start)}"
-    return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, () if giver is None else (giver,), "•")
+    if not bar.sure:
+        length = f"about {length}"
+    text = f"may write for {length} ({turns_text(bar.turn, bar.upto)})"
+    other_lanes = () if granting_lane is None else (granting_lane,)
+    return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, other_lanes, "•")
 
 
 # --- drawing ---
 
 
 class TextDiagram:
-    """The diagram on `width` columns."""
+    """Draws the diagram within `width` terminal columns."""
 
-    def __init__(self, picture: Timeline, width: int = WHOLE) -> None:
-        self._picture = picture
+    def __init__(self, timeline: Timeline, width: int = WHOLE) -> None:
+        self._timeline = timeline
         self._width = width
-        self._cell = max(NARROWEST, min(WIDEST, (width - LEFT - LEAST_TEXT) // max(1, len(picture.lanes))))
-        self._room = max(12, width - LEFT - self._cell * len(picture.lanes) - 1)
+        width_per_lane = (width - LEFT_WIDTH - MIN_TEXT_WIDTH) // max(1, len(timeline.lanes))
+        self._lane_width = max(MIN_LANE_WIDTH, min(MAX_LANE_WIDTH, width_per_lane))
+        self._text_width = max(12, width - LEFT_WIDTH - self._lane_width * len(timeline.lanes) - 1)
 
     @property
     def head(self) -> list[str]:
         """The notes, the legend and the names of the lanes."""
-        names = "".join(f"{self._name(lane):^{self._cell}}"[: self._cell] for lane in self._picture.lanes)
-        signs = LEGEND if self._picture.has_votes else CUSTOM_LEGEND
-        legend = [line.replace("_", " ") for line in folded(signs, self._width)]
-        return [*self._picture.notes, *legend, f"{'seconds':>10}  {'round':<6}{names}".rstrip()[: self._width]]
+        titles = map(self._lane_title, self._timeline.lanes)
+        names = "".join(f"{title:^{self._lane_width}}"[: self._lane_width] for title in titles)
+        entries = LEGEND if self._timeline.has_votes else CUSTOM_LEGEND
+        legend = [line.replace("_", " ") for line in folded(entries, self._width)]
+        heading = f"{'seconds':>10}  {'round':<6}{names}".rstrip()
+        return [*self._timeline.notes, *legend, heading[: self._width]]
 
     def rows(self) -> Iterator[DiagramRow]:
-        """One line per event, or more if its text needs them."""
-        state = Lanes(self._picture)
-        for item in items(self._picture):
-            about = f"r{item.round}" if item.round is not None else ""
-            first, *more = folded(item.text, self._room)
-            lanes = self._lanes(item, state) if item.lane >= 0 else "✗" * self._cell * len(self._picture.lanes)
-            line = f"{item.t / 1e6:>10.4f}  {about:<6}{lanes} {first}"
+        """Yield one line per event, or more if its text needs them."""
+        state = Lanes(self._timeline)
+        for item in items(self._timeline):
+            round_label = f"r{item.round}" if item.round is not None else ""
+            first, *more = folded(item.text, self._text_width)
+            lanes = self._draw_lanes(item, state)
+            line = f"{item.t / 1e6:>10.4f}  {round_label:<6}{lanes} {first}"
             yield DiagramRow(line[: self._width], item.sign == "■", item.lane < 0)
             for text in more:
-                yield DiagramRow(f"{'':{LEFT}}{''.join(self._bare(item.t, state))} {text}"[: self._width])
+                background = "".join(self._draw_background(item.t, state))
+                yield DiagramRow(f"{'':{LEFT_WIDTH}}{background} {text}"[: self._width])
 
-    def _name(self, lane: str) -> str:
-        if self._cell > len(lane):
+    def _lane_title(self, lane: str) -> str:
+        """Return the name of a lane, abbreviated if the lane is too narrow for it: `node 3`, `n3`, `3`."""
+        if self._lane_width > len(lane):
             return lane
         name = lane.partition(" ")[2]
         if name.startswith(lane[0]):  # client c0
             return name
-        return lane[0] + name if self._cell > 2 or len(name) > 1 else name
+        return lane[0] + name if self._lane_width > 2 or len(name) > 1 else name
 
-    def _bare(self, t: int, state: Lanes) -> list[str]:
-        """The columns where nothing happens but what goes on."""
-        row = [" "] * self._cell * len(self._picture.lanes)
-        row[self._cell // 2 :: self._cell] = [LANES[state.at(lane, t)] for lane in range(len(self._picture.lanes))]
+    def _draw_background(self, t: int, state: Lanes) -> list[str]:
+        """Return the characters of a row that shows only the state of each lane."""
+        lane_count = len(self._timeline.lanes)
+        row = [" "] * self._lane_width * lane_count
+        for lane in range(lane_count):
+            row[self._center(lane)] = LANE_SYMBOLS[state.at(lane, t)]
         return row
 
-    def _lanes(self, item: DiagramItem, state: Lanes) -> str:
-        """The columns, with a line that joins the lanes that have to do with one another."""
-        row, cell, half = self._bare(item.t, state), self._cell, self._cell // 2
-        ends = [lane for lane in item.others if lane != item.lane]
-        if ends:
-            for place in range(min(item.lane, *ends) * cell + half, max(item.lane, *ends) * cell + half + 1):
-                row[place] = "─" if row[place] == " " or place % cell != half else row[place]
-        for lane in ends:
+    def _center(self, lane: int) -> int:
+        return lane * self._lane_width + self._lane_width // 2
+
+    def _draw_lanes(self, item: DiagramItem, state: Lanes) -> str:
+        """Draw an item's symbol, and a horizontal line to the other lanes that are involved."""
+        if item.lane < 0:  # a violation
+            return "✗" * self._lane_width * len(self._timeline.lanes)
+        row = self._draw_background(item.t, state)
+        other_lanes = [lane for lane in item.others if lane != item.lane]
+        if other_lanes:
+            left = self._center(min(item.lane, *other_lanes))
+            right = self._center(max(item.lane, *other_lanes))
+            for column in range(left, right + 1):
+                if row[column] == " ":  # the line passes behind the lanes in between
+                    row[column] = "─"
+        for lane in other_lanes:
             side = 1 if lane > item.lane else -1
-            row[lane * cell + half] = item.other_sign or ("▶" if side > 0 else "◀")
-            if item.other_sign and cell > 2:
-                row[item.lane * cell + half + side] = "◀" if side > 0 else "▶"
-        row[item.lane * cell + half] = item.sign
+            if not item.other_sign:
+                row[self._center(lane)] = "▶" if side > 0 else "◀"
+                continue
+            row[self._center(lane)] = item.other_sign
+            if self._lane_width > 2:
+                row[self._center(item.lane) + side] = "◀" if side > 0 else "▶"
+        row[self._center(item.lane)] = item.sign
         return "".join(row)
 
 
-class Lanes:
-    """What goes on in each lane at a time; asked in the order of time."""
+class _Span(NamedTuple):
+    start: int
+    end: int
+    state: str
 
-    def __init__(self, picture: Timeline) -> None:
-        spans: list[list[tuple[int, int, str]]] = [[] for _ in picture.lanes]
-        for bar in picture.bars:
-            spans[bar.lane].append((bar.start, bar.end, "held"))
-        for band in picture.bands:
-            spans[band.lane].append((band.start, band.end, "down" if band.kind in STATES else "fault"))
-        self._later = [sorted(lane_spans, reverse=True) for lane_spans in spans]
-        self._now: list[list[tuple[int, int, str]]] = [[] for _ in picture.lanes]
+
+class Lanes:
+    """Tracks the state of each lane. The times in successive calls of `state_at` must not decrease."""
+
+    def __init__(self, timeline: Timeline) -> None:
+        spans: list[list[_Span]] = [[] for _ in timeline.lanes]
+        for bar in timeline.bars:
+            spans[bar.lane].append(_Span(bar.start, bar.end, "held"))
+        for band in timeline.bands:
+            spans[band.lane].append(_Span(band.start, band.end, "down" if band.kind in STATES else "fault"))
+        self._upcoming = [sorted(lane_spans, reverse=True) for lane_spans in spans]
+        self._active: list[list[_Span]] = [[] for _ in timeline.lanes]
 
     def at(self, lane: int, t: int) -> str:
-        """`held`, `down`, `fault` or nothing."""
-        later, now = self._later[lane], self._now[lane]
-        while later and later[-1][0] <= t:
-            now.append(later.pop())
-        self._now[lane] = now = [span for span in now if span[1] > t]
-        kinds = {kind for _, _, kind in now}
-        return next((kind for kind in LANES if kind in kinds), "")
+        """Return the state of a lane at a time: "held" (it may write), "down", "fault" or ""."""
+        upcoming = self._upcoming[lane]
+        active = self._active[lane]
+        while upcoming and upcoming[-1].start <= t:
+            active.append(upcoming.pop())
+        self._active[lane] = [span for span in active if span.end > t]
+        states = {span.state for span in self._active[lane]}
+        return next((state for state in LANE_SYMBOLS if state in states), "")

@@ -1,4 +1,4 @@
-"""The output of `top` as text: one picture, or the changes in words. `live` is for terminals."""
+"""The output of `top` as text: one snapshot, or the changes in words. The full-screen view is in `views/tui`."""
 
 from __future__ import annotations
 
@@ -16,110 +16,146 @@ from votesync_cli.views import page
 from votesync_cli.views.rounds import RoundTable
 from votesync_cli.views.terminal import console, painted, print_lines
 from votesync_cli.votes.faults import faults_text
+from votesync_cli.votes.rounds import VoteView
 from votesync_cli.votes.text import clock, count, duration, sparkline
 from votesync_cli.votes.wording import fold, sentence
 
-WIDEST = 110  # columns of the rounds: on more they would tell what nobody reads while it moves
-HEIGHT = 40  # lines of a picture that is not on a screen
-MORE = "To see more: votesync start clients"
-NUMBERS = frozenset({"node", "term", "missed", "queue", "lag"})
+MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
+DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
+IDLE_HINT = "To see more: votesync start clients"
+NUMBER_COLUMNS = frozenset({"node", "term", "missed", "queue", "lag"})
 
 
-def lines(board: Board, paper: Console, height: int = HEIGHT, zone: tzinfo | None = None) -> list[str]:
-    """The picture, with as many rounds and events as there is room for, the newest first."""
-    above = list(page.page_lines(_summary(board), paper))
-    table = RoundTable([node.node for node in board.nodes], min(paper.width, WIDEST), zone)
-    rows = [table.row(view)[0][0] for view in reversed(board.rounds)]
-    rounds = ["", *table.header(), *(painted(paper, row) for row in rows)] if rows else []
-    happened = ["", *page.page_lines(event_lines(board, zone), paper)]
-    room = max(6, height - len(above))
-    rounds = rounds[: max(room // 2, room - len(happened))]
-    return [*above, *rounds, *happened[: room - len(rounds)]]
+def lines(snapshot: Board, output: Console, height: int = DEFAULT_HEIGHT, zone: tzinfo | None = None) -> list[str]:
+    """Return the lines of a snapshot, with as many rounds and events as fit, the newest first."""
+    summary = list(page.page_lines(_build_summary(snapshot), output))
+    table = RoundTable([node.node for node in snapshot.nodes], min(output.width, MAX_ROUNDS_WIDTH), zone)
+    rows = [table.row(view)[0][0] for view in reversed(snapshot.rounds)]
+    rounds = []
+    if rows:
+        rounds = ["", *table.header(), *(painted(output, row) for row in rows)]
+    events = ["", *page.page_lines(event_lines(snapshot, zone), output)]
+    free_lines = max(6, height - len(summary))
+    rounds = rounds[: max(free_lines // 2, free_lines - len(events))]
+    return [*summary, *rounds, *events[: free_lines - len(rounds)]]
 
 
-def spoken(board: Board, zone: tzinfo | None = None) -> Iterator[str]:
-    """The same in words, without the rounds."""
-    return page.words([*_summary(board), *event_lines(board, zone)])
+def spoken(snapshot: Board, zone: tzinfo | None = None) -> Iterator[str]:
+    """Yield a snapshot as sentences, without the rounds."""
+    return page.words([*_build_summary(snapshot), *event_lines(snapshot, zone)])
 
 
-def board_changes(before: Board, board: Board, zone: tzinfo | None = None) -> Iterator[str]:
-    """What has happened since the picture before, in words."""
-    previous = {*_lasting(before), *page.words(event_lines(before, zone))}
-    return (line for line in (*page.words(event_lines(board, zone)), *_lasting(board)) if line not in previous)
+def board_changes(before: Board, snapshot: Board, zone: tzinfo | None = None) -> Iterator[str]:
+    """Yield sentences about what has changed since the previous snapshot."""
+    previous = {*_describe_state(before), *page.words(event_lines(before, zone))}
+    return (line for line in (*page.words(event_lines(snapshot, zone)), *_describe_state(snapshot)) if line not in previous)
 
 
-def _summary(board: Board) -> list[Part]:
+def _build_summary(snapshot: Board) -> list[Part]:
     columns = ("node", "role", "term", "vote", "missed", "queue", "lag", "no link")
-    rows = (cells(board, node) for node in board.nodes)
-    table = Table(columns, tuple(tuple(row[column] for column in columns) for row in rows), NUMBERS)
-    return [*board_headline(board), "", table, *troubles(board)]
+    rows = (cells(snapshot, node) for node in snapshot.nodes)
+    table = Table(columns, tuple(tuple(row[column] for column in columns) for row in rows), NUMBER_COLUMNS)
+    return [*board_headline(snapshot), "", table, *troubles(snapshot)]
 
 
-def board_headline(board: Board) -> list[str]:
-    """Who leads, what it achieves, how long votes take, who may write: a line each."""
-    p50, p99, most = map(duration, board.quorum[1:] if board.quorum else (0, 0, 0))
-    waited = f"p50 {p50}, p99 {p99}, at most {most} {sparkline(board.history[-30:])}"
-    return [
-        f"{board.project}: {_leader(board)}, {board.healthy} of {len(board.nodes)} nodes healthy",
-        f"{board.rounds_s:,.1f} rounds/s, {board.messages_s:,.1f} messages/s, {count(board.written)} bytes written",
-        f"quorum: {waited if board.quorum else 'no votes in the last 10 s'}",
-        _writer(board),
-        *([f"{board.quiet} {MORE}"] if board.quiet else []),
+def board_headline(snapshot: Board) -> list[str]:
+    """Return one line each about the leader, the throughput, the duration of votes and the current writer."""
+    if snapshot.quorum:
+        p50, p99, maximum = map(duration, snapshot.quorum[1:])
+        vote_times = f"p50 {p50}, p99 {p99}, max {maximum} {sparkline(snapshot.history[-30:])}"
+    else:
+        vote_times = "no votes in the last 10 s"
+    headline = [
+        f"{snapshot.project}: {_describe_leader(snapshot)}, {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy",
+        f"{snapshot.rounds_s:,.1f} rounds/s, {snapshot.messages_s:,.1f} messages/s, {count(snapshot.written)} bytes written",
+        f"time to quorum: {vote_times}",
+        _describe_writer(snapshot),
     ]
+    if snapshot.quiet:
+        headline.append(f"{snapshot.quiet} {IDLE_HINT}")
+    return headline
 
 
-def troubles(board: Board) -> list[str]:
-    """What is wrong with which node, and the active faults."""
-    sick = [f"node {node.node}: {node.why or 'not healthy'}" for node in board.nodes if not node.healthy]
-    return [*sick, *(f"fault: {fault}" for fault in faults_text(board.faults))]
+def troubles(snapshot: Board) -> list[str]:
+    """Return a line for each unhealthy node and each active fault."""
+    unhealthy = [f"node {node.node}: {node.why or 'not healthy'}" for node in snapshot.nodes if not node.healthy]
+    return [*unhealthy, *(f"fault: {fault}" for fault in faults_text(snapshot.faults))]
 
 
-def event_lines(board: Board, zone: tzinfo | None) -> list[str]:
-    """What has happened, the newest first."""
-    return [f"{clock(one.happening.ts, zone)[:8]} {sentence(one)}" for one in reversed(fold(board.happenings))]
+def event_lines(snapshot: Board, zone: tzinfo | None) -> list[str]:
+    """Return a line for each cluster event, the newest first."""
+    return [f"{clock(group.happening.ts, zone)[:8]} {sentence(group)}" for group in reversed(fold(snapshot.happenings))]
 
 
-def _lasting(board: Board) -> Iterator[str]:
-    """What stays as it is until something happens."""
-    yield _leader(board)
-    yield from (
-        f"node {node.node}: {_role(node)}, {'healthy' if node.healthy else node.why or 'not healthy'}" for node in board.nodes
-    )
-    faults = faults_text((node, replace(rule, left_ms=None)) for node, rule in board.faults)
+def _describe_state(snapshot: Board) -> Iterator[str]:
+    """Yield the facts that stay true until something happens: the leader, each node's role and health, the faults."""
+    yield _describe_leader(snapshot)
+    for node in snapshot.nodes:
+        health = "healthy" if node.healthy else node.why or "not healthy"
+        yield f"node {node.node}: {_describe_role(node)}, {health}"
+    faults = faults_text((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.words(f"fault: {fault}" for fault in faults or ["none"])
-    yield from page.words([f"{board.quiet} {MORE}"] if board.quiet else [])
+    if snapshot.quiet:
+        yield from page.words([f"{snapshot.quiet} {IDLE_HINT}"])
 
 
-def _leader(board: Board) -> str:
-    return f"node {board.leader} leads term {board.term}" if board.leader is not None else "no node leads"
+def _describe_leader(snapshot: Board) -> str:
+    if snapshot.leader is None:
+        return "no leader"
+    return f"node {snapshot.leader} leads term {snapshot.term}"
 
 
-def _writer(board: Board) -> str:
-    """Who may write; turns take so little time that one mostly sees who wrote last."""
-    turn, last = board.turn, board.last_written
+def _describe_writer(snapshot: Board) -> str:
+    """Describe who may write now. Turns are so short that this is usually nobody, so the last writers are named too."""
+    turn = snapshot.turn
     if turn is not None:
-        behind = f"then {'→'.join(map(str, board.waiting))}" if board.waiting else "nobody waits"
-        again = f", attempt {turn.attempt}" if turn.attempt else ""
-        return f"writer: node {turn.writer}, turn {turn.turn} of round {turn.round}{again}; {behind}"
-    wrote = f"; round {last.round} was written by {'→'.join(map(str, last.writers))}" if last else ""
-    return f"writer: none ({'idle' if board.leader is not None else 'no node leads a majority'}){wrote}"
+        queue = f"next: node {_join_writers(snapshot.waiting)}" if snapshot.waiting else "no other node is waiting"
+        attempt = f", attempt {turn.attempt}" if turn.attempt else ""
+        return f"writer: node {turn.writer}, turn {turn.turn} of round {turn.round}{attempt}; {queue}"
+    reason = "idle" if snapshot.leader is not None else "no leader with a majority"
+    text = f"writer: none ({reason})"
+    last = snapshot.last_written
+    if last:
+        text += f"; round {last.round} was written by node {_join_writers(last.writers)}"
+    return text
 
 
-def _role(node: NodeLine) -> str:
-    return node.state if node.state != "running" else node.role if node.role != "-" else "unreachable"
+def _join_writers(nodes: Iterable[int]) -> str:
+    return "→".join(map(str, nodes))
 
 
-def cells(board: Board, node: NodeLine) -> dict[str, str]:
-    """What there is to say of a node, by column; `missed` are the votes that leaders did without in the last rounds."""
-    vote = "-" if node.vote is None else f"{node.vote.kind} {node.vote.reason or duration(node.vote.us).strip('-')}".strip()
-    missed = sum(many for (_, voter), many in board.missed.items() if voter == node.node)
-    broken = [peer for peer, up in node.links.items() if not up or board.cut & {(node.node, peer), (peer, node.node)}]
-    links = f"to {','.join(map(str, broken))}" if broken else "-"
+def _describe_role(node: NodeLine) -> str:
+    if node.state != "running":
+        return node.state
+    if node.role == "-":
+        return "unreachable"
+    return node.role
+
+
+def _describe_vote(vote: VoteView | None) -> str:
+    if vote is None:
+        return "-"
+    if vote.kind == "silent":
+        return "no answer"
+    if vote.reason:
+        return f"{vote.kind} {vote.reason}"
+    if vote.us is None:
+        return vote.kind
+    return f"{vote.kind} {duration(vote.us)}"
+
+
+def cells(snapshot: Board, node: NodeLine) -> dict[str, str]:
+    """Return the cells of a node's row, by column. `missed` counts the recent rounds that were decided without its vote."""
+    missed = sum(rounds for (_, voter), rounds in snapshot.missed.items() if voter == node.node)
+    unreachable_peers = [
+        peer for peer, up in node.links.items() if not up or snapshot.cut & {(node.node, peer), (peer, node.node)}
+    ]
+    links = f"to {','.join(map(str, unreachable_peers))}" if unreachable_peers else "-"
     return {
         "node": str(node.node),
-        "role": _role(node),
+        "role": _describe_role(node),
         "term": count(node.term),
-        "vote": vote,
+        "vote": _describe_vote(node.vote),
         "round": count(node.last),
         "written": count(node.written),
         "missed": str(missed),
@@ -129,10 +165,11 @@ def cells(board: Board, node: NodeLine) -> dict[str, str]:
     }
 
 
-def watch(boards: Iterable[Board], look: Common) -> None:
-    """Say what there is, then what has changed, for as long as there are boards."""
-    paper, before = console(sys.stdout, color=look.color, plain=look.plain), None
-    for board in boards:
-        sentences = spoken(board) if before is None else board_changes(before, board)
-        print_lines(paper, (part for line in sentences for part in page.folded(line, paper.width)))
-        before = board
+def watch(snapshots: Iterable[Board], options: Common) -> None:
+    """Print the first snapshot as sentences, and then the changes in each of the following ones."""
+    output = console(sys.stdout, color=options.color, plain=options.plain)
+    previous = None
+    for snapshot in snapshots:
+        sentences = spoken(snapshot) if previous is None else board_changes(previous, snapshot)
+        print_lines(output, (part for line in sentences for part in page.folded(line, output.width)))
+        previous = snapshot

@@ -1,10 +1,10 @@
-"""What the lines of vote logs, histories and the shared file mean, for every command that shows votes. Pure.
+"""Decodes vote logs, histories and the shared file for the commands that show votes. Does no I/O.
 
-    log line ── events.LogReader ──▶ typed event ─┬─ rounds.RoundFold ──▶ rounds ─┐
-                                                  └─ elections, faults, … ────────┴─ stream.VoteStream ──▶ tail, top, who
+    log line ── events.LogReader ──▶ event ─┬─ rounds.RoundAssembler ──▶ rounds ─┐
+                                            └─ elections, faults, … ─────────────┴─ stream.VoteStream ──▶ tail, top, who
 
-    finished logs, histories ──── log_index ─────▶ events, rounds, messages on one time axis ──▶ explain, timeline, report
+    finished logs, histories ── log_index ──▶ events, rounds and messages on one time axis ──▶ explain, timeline, report
 
-`wording` puts each event into English. Only `verify` reads the vote log by itself: a judge does not share the code that
-displays what it judges.
+`wording` describes each event in English. `verify` has its own reader of the vote log, so that a bug in a display cannot
+change a verdict.
 """

@@ -1,6 +1,6 @@
-"""The state of a cluster at one moment, as a fold over the events of its vote logs. Pure.
+"""The state of a cluster at one moment, computed from the events of its vote logs. Pure.
 
-It keeps a few values for each node, and no events. What the logs do not tell is None or `unknown`: versions before 0.3.0
+It keeps a few values for each node, and no events. What the logs do not show is None or `unknown`: versions before 0.3.0
 log no `state`, so a node's log is unknown, and so is its term while another node is in a higher one.
 """
 
@@ -26,7 +26,8 @@ class NodeState:
     """One node. A node that is down keeps its term and its log, which are on its disk.
 
     `process` is `unknown` if a peer has lost the node and it has logged nothing since. `role` is leader, follower, candidate or
-    recovering. `voters` and `learners` are the members according to its own log. `is_reported`: it logs `state` events.
+    recovering. `voters` and `learners` are the members according to its own log. `logs_state` is true if it logs
+    `state` events.
     """
 
     process: Process = "unknown"
@@ -41,7 +42,7 @@ class NodeState:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it takes itself for the leader. A leader that was frozen or cut off may have a successor already."""
+        """Whether it considers itself the leader. A leader that was frozen or cut off may have a successor already."""
         return self.role == "leader" and self.process != "down"
 
 
@@ -74,7 +75,7 @@ class ClusterState:
 
     @property
     def leaders(self) -> list[int]:
-        """The nodes that take themselves for the leader, the one with the highest term first."""
+        """The nodes that consider themselves the leader, the one with the highest term first."""
         leaders = [number for number, node in self.nodes.items() if node.is_leader]
         return sorted(leaders, key=lambda number: self.nodes[number].term or 0, reverse=True)
 
@@ -96,7 +97,7 @@ class ClusterState:
     def cuts(self) -> set[Link]:
         """The links that lose all messages in at least one direction, each in both directions."""
         cuts = {link for link, rule in self.link_faults.items() if rule.kind == "cut"}
-        return cuts | {(b, a) for a, b in cuts}
+        return cuts | {(target, source) for source, target in cuts}
 
     @property
     def has_majority(self) -> bool | None:
@@ -120,7 +121,11 @@ class ClusterState:
 
     def _has_majority_among(self, nodes: list[int]) -> bool:
         cuts = self.cuts
-        return any(sum((node, other) not in cuts for other in nodes) >= self.majority for node in nodes)
+        for node in nodes:
+            reachable = [other for other in nodes if (node, other) not in cuts]
+            if len(reachable) >= self.majority:
+                return True
+        return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +135,10 @@ class _ActiveFault:
 
 
 class ClusterFold:
-    """Takes events in the order of time; `state()` is the cluster after the last one. `nodes` may log nothing."""
+    """Applies events in the order of time; `state()` returns the cluster after the last one.
+
+    `nodes` are included even if they log nothing.
+    """
 
     def __init__(self, nodes: Iterable[int] = ()) -> None:
         self._nodes = {number: NodeState() for number in nodes}
@@ -143,7 +151,7 @@ class ClusterFold:
         self.decided = 0
 
     def apply(self, event: Event) -> bool:
-        """Take one event. Returns False if it has changed nothing, or only `decided` or the `last_round` of its node."""
+        """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
         match event:
             case events.Fault():
                 left_ms = math.inf if event.detail.left_ms is None else event.detail.left_ms
@@ -160,7 +168,10 @@ class ClusterFold:
         return True
 
     def set_process(self, number: int, process: Process) -> bool:
-        """Take what was seen from outside, since no node can log that it was killed or frozen. Returns whether that is new."""
+        """Set the state of a process as seen from outside. Return True if it changed.
+
+        No node can log that it was killed or frozen.
+        """
         node = self._nodes.get(number, NodeState())
         awaits_start = node.process == "down" and node.term is not None  # only its `start` event ends that
         if node.process == process or awaits_start:
@@ -175,19 +186,16 @@ class ClusterFold:
     def state(self) -> ClusterState:
         """Return the cluster as it is now."""
         newest_term = max((node.term or 0 for node in self._nodes.values()), default=0)
-        nodes = {number: self._complete(number, newest_term) for number in sorted(self._nodes)}
+        nodes = {number: self._build_node_state(number, newest_term) for number in sorted(self._nodes)}
         voters, learners = self._find_members(nodes)
         for number in (*voters, *learners):
             nodes.setdefault(number, NodeState())
-        faults = [
-            (number, fault.rule)
-            for number, active in self._faults.items()
-            for fault in active
-            if nodes[number].process != "down"
-        ]
+        faults: list[tuple[int, FaultRule]] = []
+        for number, active in self._faults.items():
+            faults.extend((number, fault.rule) for fault in active if nodes[number].process != "down")
         return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, tuple(faults))
 
-    def _complete(self, number: int, newest_term: int) -> NodeState:
+    def _build_node_state(self, number: int, newest_term: int) -> NodeState:
         node = replace(self._nodes[number], last=self._last.get(number))
         if node.process == "down":
             node = replace(node, role=None, leader=None)
@@ -240,7 +248,7 @@ class ClusterFold:
                 members = replace(node, voters=event.voters, learners=event.learners, is_reported=True)
                 return replace(members, role=event.role, leader=event.leader, terms=event.terms)
             case events.Start():
-                self._faults.pop(event.node, None)  # it logs those again that it has kept
+                self._faults.pop(event.node, None)  # it logs the faults that survive a restart again
                 self._last.pop(event.node, None)
                 return NodeState("running", "recovering" if event.recovering else "follower", event.term)
             case events.Dropped() | events.Thinned():
@@ -276,7 +284,7 @@ class ClusterFold:
 
 
 def _apply_election_event(node: NodeState, event: Event) -> NodeState:
-    """Follow a node through an election. That is all there is to know of a node that logs no `state`."""
+    """Follow a node through an election. For a node that logs no `state`, this is the only source of its role."""
     follower = "recovering" if node.role == "recovering" else "follower"
     match event:
         case events.Election():

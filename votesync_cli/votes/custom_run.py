@@ -1,4 +1,4 @@
-"""What is known of a run of nodes that log no votes: their file, and what they printed. Pure."""
+"""The evidence of a run of custom nodes that log no votes: their file, and what they printed. Pure."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from votesync_cli.votes.sections import Section
 
 @dataclass(frozen=True, slots=True)
 class CustomRun:
-    """`rounds` are those of the file, numbered from 1. All times are on the axis of the `Recording`.
+    """A run of custom nodes. `rounds` are those of the file, numbered from 1.
 
-    `down` lists (start, end, node) for nodes that were killed or stopped, and `end` is the last moment that is known.
+    All times are on the axis of the `Recording`. `down` lists (start, end, node) for nodes that were killed or stopped, and
+    `end` is the last moment that is known.
     """
 
     rounds: Sequence[FileRound]

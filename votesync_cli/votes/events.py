@@ -38,14 +38,17 @@ class Position(NamedTuple):
 
 
 class Gathered(NamedTuple):
-    """One node's share of a round: how many messages, and the earliest of their times."""
+    """The messages of one node in a round: their number and their earliest timestamp."""
 
     many: int
     earliest: int
 
 
 class TurnView(NamedTuple):
-    """One turn of a round: whose messages it writes, how many, which bytes, and the leader if it writes for the owner."""
+    """One turn of a round: the node whose messages it writes, their number, and their byte range.
+
+    `stand_in` is the leader if it writes in place of the owner.
+    """
 
     owner: int
     messages: int
@@ -63,7 +66,8 @@ class Event(msgspec.Struct, tag_field="event", tag=_kind_of, kw_only=True, gc=Fa
     """The fields that all events share.
 
     `ts` is in Unix seconds, `t` in microseconds of the machine's monotonic clock. `seq` numbers the events in a node's log,
-    `before` is the position of that log before the event, and `heard` is when the line was read, by the reader's clock.
+    `position_before` is the position of that log before the event, and `read_at` is when the line was read, by the
+    reader's clock.
     """
 
     kind: ClassVar[str]
@@ -87,7 +91,7 @@ class Event(msgspec.Struct, tag_field="event", tag=_kind_of, kw_only=True, gc=Fa
 
 
 class Happening(Event):
-    """An event that is shown between rounds."""
+    """An event that is shown between rounds, such as an election, a fault or a restart."""
 
     @property
     def is_minor(self) -> bool:
@@ -104,10 +108,12 @@ class Happening(Event):
         return frozenset({self.node, *(node for node in named if isinstance(node, int))})
 
     def to_json(self) -> dict[str, Any]:
-        """The event as it was logged, with the corrected timestamp and without `mono`."""
-        own = {name: getattr(self, name) for name in votelog.EVENTS[self.kind]}
-        shown = {name: value.to_json() if isinstance(value, FaultRule) else value for name, value in own.items()}
-        return {"event": self.kind, "node": self.node, "term": self.term, "ts": self.ts, **shown}
+        """Return the event as it was logged, with the corrected timestamp and without `mono`."""
+        row: dict[str, Any] = {"event": self.kind, "node": self.node, "term": self.term, "ts": self.ts}
+        for name in votelog.EVENTS[self.kind]:
+            value = getattr(self, name)
+            row[name] = value.to_json() if isinstance(value, FaultRule) else value
+        return row
 
 
 class AboutRound(Event):
@@ -168,7 +174,7 @@ class Grant(AboutRound):
 
     @property
     def writers(self) -> list[int]:
-        """Who is to write each of the turns."""
+        """The node that writes each of the turns."""
         return [self.node if turn.owner in self.absent else turn.owner for turn in self.turns]
 
 
@@ -205,7 +211,7 @@ class Timeout(AboutRound, Happening):
     waited_us: int
 
 
-# --- what happens between the rounds ---
+# --- cluster events ---
 
 
 class Start(Happening):
@@ -248,7 +254,7 @@ class PeerDown(Happening):
 
 
 class Election(Happening):
-    """A node stands for election, or with `pre` only asks whether it could win."""
+    """A node starts an election, or with `pre` a PreVote, which only asks whether it could win."""
 
     pre: bool = False
 
@@ -281,7 +287,7 @@ class StepDown(Happening):
 class State(Happening):
     """A node's role, log or members have changed. `terms` are (first round, term) for the newest terms of its log.
 
-    If it has just lost its leader, it last heard that leader `silent_us` ago, and its election timeout was `timeout_us`.
+    If it has just lost its leader, it last heard from it `silent_us` ago, and its election timeout was `timeout_us`.
     """
 
     role: str
@@ -319,7 +325,7 @@ class Repair(Happening):
 
 
 class FileError(Happening):
-    """The disk of the shared file refused a call of this node; a leader tries again after `retry_us`."""
+    """An operation on the shared file failed on this node; a leader retries after `retry_us`."""
 
     retry_us: int
     error: str = ""
@@ -367,7 +373,7 @@ class Checkpoint(Happening):
 
 
 class CheckpointDelayed(Happening):
-    """A node has no room for a checkpoint."""
+    """A node has no disk space for a checkpoint."""
 
     error: str
 
@@ -380,7 +386,7 @@ class Compacted(Happening):
 
 
 class Installed(Happening):
-    """A node goes on from the checkpoint of round `last`, which it has fetched from node `source`."""
+    """A node has installed the checkpoint of round `last`, which it fetched from node `source`."""
 
     last: int
     position: int
@@ -415,7 +421,7 @@ class Dropped(Happening):
 
 
 class Thinned(Happening):
-    """`count` events were removed from the log, which had become too long; they told of rounds up to `last`."""
+    """`count` events about rounds up to `last` were removed from the log because it had grown too long."""
 
     count: int
     last: int
@@ -453,14 +459,14 @@ def _decode_leniently(line: str | bytes) -> Event | None:
             return None
         if row["event"] == "start":
             _check_version(row["node"], row.get("version"))
-        for own in _fields_of(TYPES[row["event"]]):
-            value = row.get(own.encode_name)
-            if own.type is FaultRule:
-                row[own.name] = FaultRule.parse(row[own.name])
-            elif own.type is bool:
-                row[own.name] = bool(value)
-            elif not own.required and own.type is not Any and not isinstance(value, own.type):
-                row[own.encode_name] = own.default
+        for field_info in _fields_of(TYPES[row["event"]]):
+            value = row.get(field_info.encode_name)
+            if field_info.type is FaultRule:
+                row[field_info.name] = FaultRule.parse(row[field_info.name])
+            elif field_info.type is bool:
+                row[field_info.name] = bool(value)
+            elif not field_info.required and field_info.type is not Any and not isinstance(value, field_info.type):
+                row[field_info.encode_name] = field_info.default
         return msgspec.convert(row, TYPES[row["event"]], str_keys=True)
     except (msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError):
         return None
@@ -470,31 +476,43 @@ def _check_version(node: int, version: object) -> None:
     check_format(f"The vote log of node {node}", version, votelog.VERSION)
 
 
+class _Skew(NamedTuple):
+    """An injected clock skew: when it expires, and by how many seconds the clock is off."""
+
+    expires: float
+    seconds: float
+
+
 @dataclass(slots=True)
 class _Log:
-    """The state of reading one node's log. `skews` are (when the skew expires, by how many seconds the clock is off)."""
+    """The state of reading one node's log."""
 
     seq: int = 0
     ts: float = 0.0
-    place: Position = Position()  # noqa: RUF009 - a tuple
-    skews: list[tuple[float, float]] = field(default_factory=list)
+    position: Position = Position()  # noqa: RUF009 - a tuple
+    skews: list[_Skew] = field(default_factory=list)
 
     def corrected_time(self, event: Event) -> float:
-        """The time of the next event in Unix seconds, corrected for `fault skew`.
+        """Return the time of the next event in Unix seconds, corrected for `fault skew`.
 
         A `heal` does not say which of several skews ended. The one that expires first is assumed.
         """
         match event:
             case Start():
                 self.skews.clear()
-            case Fault(detail=FaultRule(kind="skew", amount=amount, left_ms=left)):
-                began = event.ts - sum(wrong for _, wrong in self.skews) - amount / 1000
-                self.skews.append((math.inf if left is None else began + left / 1000, amount / 1000))
+            case Fault(detail=FaultRule(kind="skew", amount=amount_ms, left_ms=left_ms)):
+                began = event.ts - self._total_skew() - amount_ms / 1000
+                expires = math.inf if left_ms is None else began + left_ms / 1000
+                self.skews.append(_Skew(expires, amount_ms / 1000))
             case Heal(fault="skew") if self.skews:
                 self.skews.remove(min(self.skews))
-        ts = event.ts - sum(wrong for _, wrong in self.skews)
-        # The clock may jump back here if a skew began before the part of the log that is read.
-        return ts if isinstance(event, Start | Heal) else max(ts, self.ts)
+        ts = event.ts - self._total_skew()
+        if isinstance(event, Start | Heal):
+            return ts  # the clock may jump back here if a skew began before the part of the log that is read
+        return max(ts, self.ts)
+
+    def _total_skew(self) -> float:
+        return sum(skew.seconds for skew in self.skews)
 
 
 class LogReader:
@@ -506,7 +524,7 @@ class LogReader:
     def read(self, line: str | bytes, now: float = 0.0) -> Event | None:
         """Parse a line that was read at `now`. Returns None if it is not an event or lacks fields.
 
-        Raises: EnvironmentFault where a later version wrote the log.
+        Raises: EnvironmentFault if a later version wrote the log.
         """
         event: Event | None
         try:
@@ -515,18 +533,24 @@ class LogReader:
             event = _decode_leniently(line)
         if event is None:
             return None
-        log = self._logs.get(event.node) or self._logs.setdefault(event.node, _Log())
-        place = log.place
-        term = event.term if event.term >= 0 else place.term
+        log = self._logs.get(event.node)
+        if log is None:
+            log = self._logs[event.node] = _Log()
+        position = log.position
+        term = event.term if event.term >= 0 else position.term
         if type(event) is Start:
             _check_version(event.node, event.version)
-            if event.last == 0 and term < place.term and not event.joins:
-                place = Position(place.cluster + 1)  # an empty journal after earlier terms
-        if term > place.term:
-            place = Position(place.cluster, term)
+            if event.last == 0 and term < position.term and not event.joins:
+                position = Position(position.cluster + 1)  # an empty journal after earlier terms: a new cluster
+        if term > position.term:
+            position = Position(position.cluster, term)
         log.seq += 1
-        event.term, event.seq, event.before, event.heard = max(0, term), log.seq, place, now
+        event.term = max(0, term)
+        event.seq = log.seq
+        event.before = position
+        event.heard = now
         if log.skews or event.ts < log.ts or event.kind in ("start", "fault", "heal"):
             event.ts = log.corrected_time(event)
-        log.ts, log.place = event.ts, event.after
+        log.ts = event.ts
+        log.position = event.after
         return event

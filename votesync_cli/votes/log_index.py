@@ -1,8 +1,8 @@
 """Indexes the vote logs of a run, so that a few of its rounds can be decoded without the others. Pure.
 
 Decoded, the events of a round take about 12 kB. The index keeps the lines about rounds compressed, in chunks that know their
-rounds. Every other line is kept as it is and is part of every selection: elections, faults, a no, a stalled turn, and whatever
-does not have exactly the form in which votesync's own nodes write it.
+rounds. Every other line is kept as it is and is part of every selection: elections, faults, rejections, stalled turns, and any
+line that does not have exactly the form in which votesync's own nodes write it.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class VoteLogIndex:
 
     def read_outline(self) -> Recording:
         """Return everything that happened between the rounds, without any round."""
-        return self._complete(self._outline, range(0))
+        return self._limit_recording(self._outline, range(0))
 
     def read_rounds(self, rounds: range) -> Recording:
         """Return these rounds, and everything that happened between the rounds of the whole run."""
@@ -94,16 +94,19 @@ class VoteLogIndex:
 
     def find_rounds_near(self, offset: int) -> range:
         """Return a range that includes every round which was proposed for this offset in the file."""
-        numbers = [end for chunk in self._chunks if offset in chunk.offsets for end in (chunk.rounds[0], chunk.rounds[-1])]
+        numbers = []
+        for chunk in self._chunks:
+            if offset in chunk.offsets:
+                numbers += [chunk.rounds[0], chunk.rounds[-1]]
         if offset in self._outline.rounds_by_offset:
             numbers.append(self._outline.rounds_by_offset[offset])
         return range(min(numbers), max(numbers) + 1) if numbers else range(0)
 
     def _decode(self, rounds: range, later_rounds: int) -> Recording:
         context = range(rounds.start - CONTEXT, rounds.stop + later_rounds) if rounds else rounds
-        return self._complete(from_events(read_events(self._select_lines(context)), self._base), rounds)
+        return self._limit_recording(from_events(read_events(self._select_lines(context)), self._base), rounds)
 
-    def _complete(self, recording: Recording, rounds: range) -> Recording:
+    def _limit_recording(self, recording: Recording, rounds: range) -> Recording:
         limited = recording.limited_to(rounds)
         limited.paused = self.paused
         return limited

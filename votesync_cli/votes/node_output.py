@@ -1,4 +1,4 @@
-"""What a node of your own has printed and how it has ended, and the part of that which shows why it failed. Pure."""
+"""The output and exit code of a custom node, and the excerpts that show why it failed. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from node_runtime.protocol import votelog
 from votesync_cli.votes.sections import is_mark
 
-LAST_LINES = 5  # shown of a node that printed no error
-ERROR_LINES = 14  # shown of an error at most
+LAST_LINES = 5  # lines to show of a node that printed no error
+ERROR_LINES = 14  # maximum number of lines to show of an error
 LINE_LENGTH = 200
 
 # The line that names an error in Python, JavaScript, Java, Go and Rust.
@@ -46,23 +46,31 @@ class NodeOutput:
     exit_code: int | None = None
 
     def find_error(self) -> PrintedError | None:
-        """Return the most telling error: the last one of a node that exited, or else the first that is not routine."""
-        found = [(index, match["error"]) for index, line in enumerate(self.lines) if (match := _ERROR.match(line))]
-        if not found:
+        """Return the most relevant error: the last one of a node that exited, or else the first that is not routine."""
+        messages: dict[int, str] = {}  # by line index
+        for index, line in enumerate(self.lines):
+            if match := _ERROR.match(line):
+                messages[index] = match["error"]
+        if not messages:
             return None
-        index, message = found[-1]
-        if self.exit_code is None:
-            index, message = next((item for item in found if not item[1].startswith(_CONNECTION_ERRORS)), found[0])
-        return PrintedError(printable(message), self._lines_around(index))
+        if self.exit_code is not None:
+            chosen = max(messages)
+        else:
+            unusual = [index for index, message in messages.items() if not message.startswith(_CONNECTION_ERRORS)]
+            chosen = min(unusual or messages)
+        return PrintedError(printable(messages[chosen]), self._lines_around(chosen))
 
     def _lines_around(self, index: int) -> tuple[str, ...]:
-        """Python prints the stack above the error, other languages print it below."""
+        """Return an error with its stack trace, which Python prints above the error and other languages below it."""
         start = index
         while start > 0 and self.lines[start - 1].startswith(" "):
             start -= 1
         if start > 0 and self.lines[start - 1].endswith(_TRACEBACK):
             stack = self.lines[start : index + 1]
-            return (_TRACEBACK, *stack) if len(stack) < ERROR_LINES else (_TRACEBACK, "  …", *stack[2 - ERROR_LINES :])
+            if len(stack) < ERROR_LINES:
+                return (_TRACEBACK, *stack)
+            kept = ERROR_LINES - 2  # two lines are needed for the heading and the ellipsis
+            return (_TRACEBACK, "  …", *stack[-kept:])
         return self.lines[start : index + ERROR_LINES // 2][-ERROR_LINES:]
 
     def last_lines(self) -> tuple[str, ...]:
@@ -88,7 +96,7 @@ class NodeOutput:
 
 def printable(text: str) -> str:
     """Shorten a line of a node, and escape whatever a terminal would interpret."""
-    shown = "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text[:LINE_LENGTH].expandtabs(4))
+    shown = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text[:LINE_LENGTH].expandtabs(4))
     return shown if len(text) <= LINE_LENGTH else f"{shown}…"
 
 

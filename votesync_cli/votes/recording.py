@@ -1,7 +1,7 @@
 """The vote logs and client histories of a finished run on one time axis. Pure.
 
 The axis is CLOCK_MONOTONIC in microseconds, which all processes and containers on a machine share until it reboots. What was
-logged on another machine or after a reboot is placed by its wall clock, and counted in `by_wall`.
+logged on another machine or after a reboot is placed by its wall clock, and counted in `wall_clock_events`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SAME_CLOCK = 2_000_000  # microseconds by which wall and monotonic clocks of one
 class Sent:
     """One message in the history of its client; times are on the common axis, or None if they are unknown.
 
-    `tries` lists (time, node) for each attempt to send it. `outcome` is ok, fail, unknown, or "" while there is none.
+    `send_attempts` lists (time, node) for each attempt to send it. `outcome` is ok, fail, unknown, or "" while there is none.
     """
 
     session: str
@@ -74,9 +74,14 @@ class Recording:
     @property
     def nodes(self) -> tuple[int, ...]:
         """All nodes that logged something or are known from the size of the cluster."""
-        counted = (node for event in self.events if isinstance(event, Start) for node in event.members)
-        added = (node for event in self.events if isinstance(event, Members) for node in (*event.voters, *event.learners))
-        return tuple(sorted({*self.members, *added, *counted, *(event.node for event in self.events)}))
+        nodes = set(self.members)
+        for event in self.events:
+            nodes.add(event.node)
+            if isinstance(event, Start):
+                nodes.update(event.members)
+            elif isinstance(event, Members):
+                nodes.update(event.voters, event.learners)
+        return tuple(sorted(nodes))
 
     @property
     def sessions(self) -> tuple[str, ...]:
@@ -106,22 +111,14 @@ class Recording:
 
 
 def session_key(session: str) -> tuple[int, int, str]:
-    """Sorts numeric names by value, before all others."""
-    return (0, int(session), "") if session.isdecimal() and len(session) < 18 else (1, 0, session)
-
-
-def read_recording(logs: Iterable[Iterable[str | bytes]], histories: Iterable[Iterable[bytes]] = ()) -> Recording:
-    """Read vote logs, in which the lines of each node are in order, and client histories.
-
-    Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
-    """
-    recording = from_events(read_events(line for log in logs for line in log))
-    add_histories(recording, histories)
-    return recording
+    """Return a key that sorts numeric names by value, before all others."""
+    if session.isdecimal() and len(session) < 18:
+        return (0, int(session), "")
+    return (1, 0, session)
 
 
 def read_events(lines: Iterable[str | bytes]) -> list[Event]:
-    """Decode the lines of vote logs, and skip those that are no events."""
+    """Decode the lines of vote logs, and skip those that are not events."""
     return [event for event in map(LogReader().read, lines) if event is not None]
 
 
@@ -132,19 +129,26 @@ def add_histories(recording: Recording, histories: Iterable[Iterable[bytes]]) ->
 
 
 def from_events(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
-    """What `read_recording` makes of the vote logs alone; those of each node have to be in order."""
-    out = Recording(members=members)
+    """Build a recording without messages from events, which have to be in order for each node.
+
+    Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
+    """
+    recording = Recording(members=members)
     if events:
-        out.base = find_base(events) if base is None else base
+        recording.base = find_base(events) if base is None else base
         newest = max(event.before.cluster for event in events)
-        out.events = _aligned([event for event in events if event.before.cluster == newest], out.base, out)
-        out.rounds, out.traces = fold_rounds(out.events)
-    return out
+        recording.events = _align_events(
+            [event for event in events if event.before.cluster == newest], recording.base, recording
+        )
+        recording.rounds, recording.traces = fold_rounds(recording.events)
+    return recording
 
 
-def onto_axis(zero: int, base: int | None) -> int:
-    """The microseconds between the axis and a monotonic clock that started at `zero`; 0 if they are the same clock."""
-    return zero - base if base is not None and abs(zero - base) >= SAME_CLOCK else 0
+def onto_axis(clock_start: int, base: int | None) -> int:
+    """Return the microseconds between the axis and a monotonic clock that started at `clock_start`; 0 for the same clock."""
+    if base is None or abs(clock_start - base) < SAME_CLOCK:
+        return 0
+    return clock_start - base
 
 
 def find_base(events: Sequence[Event]) -> int:
@@ -154,39 +158,46 @@ def find_base(events: Sequence[Event]) -> int:
     return bases[len(bases) // 2]
 
 
-def _aligned(events: Sequence[Event], base: int, out: Recording) -> list[Event]:
+def _align_events(events: Sequence[Event], base: int, recording: Recording) -> list[Event]:
     """Place the events on the axis, keeping each node's events in order."""
-    shares: dict[int, bool] = {}  # whether the running process of a node shares the axis' clock
+    shares_clock: dict[int, bool] = {}  # whether the running process of a node shares the axis' clock
     latest: dict[int, int] = {}
     aligned = []
     for event in events:
-        node, wall = event.node, int(event.ts * 1e6) - base
-        if isinstance(event, Start) or node not in shares:
-            shares[node] = abs(wall - event.t) < SAME_CLOCK
-        out.by_wall += not shares[node]
-        t = event.t if shares[node] else wall
+        node = event.node
+        wall_time = int(event.ts * 1e6) - base
+        if isinstance(event, Start) or node not in shares_clock:
+            shares_clock[node] = abs(wall_time - event.t) < SAME_CLOCK
+        if shares_clock[node]:
+            t = event.t
+        else:
+            t = wall_time
+            recording.by_wall += 1
         t = latest[node] = max(t, latest.get(node, t))
         aligned.append(event if t == event.t else replace(event, t=t))
     return sorted(aligned, key=attrgetter("t"))
 
 
-def _read_history(lines: Iterable[bytes], out: Recording) -> None:
+def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
     """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
     shift = 0
     for event in json_objects(lines):
         if event.get("event") == "begin":
             check_format(f"The history of session {event.get('session')}", event.get("version"), HISTORY_VERSION)
-        mono = _whole(event.get("mono"))
+        mono = _int_or_none(event.get("mono"))
         if mono is None or not isinstance(event.get("session"), str):
             continue
         if event.get("event") == "begin":
             ts = event.get("ts")
-            shift = onto_axis(int(ts * 1e6) - mono, out.base) if isinstance(ts, int | float) else 0
-        elif _note_message(event, mono + shift, out.sent):
-            out.by_wall += bool(shift)
+            shift = onto_axis(int(ts * 1e6) - mono, recording.base) if isinstance(ts, int | float) else 0
+            continue
+        is_message_event = _add_history_event(event, mono + shift, recording.sent)
+        if is_message_event and shift:
+            recording.by_wall += 1
 
 
-def _note_message(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sent]) -> bool:
+def _add_history_event(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sent]) -> bool:
+    """Update `sent` with one event of a history. Return False if the event is not about a message."""
     session = event["session"]
     match event:
         case {"event": "invoke", "seq": int(seq), "time": int(time), "text": str(text), "node": int(node)}:
@@ -199,22 +210,27 @@ def _note_message(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sen
         case {"event": "ok" | "fail" | "unknown" as outcome, "seq": int(seq)}:
             message = sent.get((session, seq))
             if message is not None and message.outcome != "ok":
-                message.outcome, message.answered, message.code = outcome, t, str(event.get("code") or "")
-                message.round = _whole(event.get("round"))
+                message.outcome = outcome
+                message.answered = t
+                message.code = str(event.get("code") or "")
+                message.round = _int_or_none(event.get("round"))
         case _:
             return False
     return True
 
 
-def _whole(value: object) -> int | None:
+def _int_or_none(value: object) -> int | None:
     return value if type(value) is int else None
 
 
-# --- what was done by hand ---
+# --- manual actions ---
 
 
 class Deed(NamedTuple):
-    """Something that a person did to a node; `t` is in microseconds of the monotonic clock, `ts` in Unix seconds."""
+    """A command such as `kill` or `pause` that was run on a service.
+
+    `t` is in microseconds of the monotonic clock, `ts` in Unix seconds.
+    """
 
     t: int
     ts: float
@@ -223,33 +239,39 @@ class Deed(NamedTuple):
 
     @property
     def node(self) -> int | None:
-        """The node; None if it was a client."""
+        """The id of the node, or None if the service is a client."""
         match = re.fullmatch(r"cluster_sync_(\d{1,9})", self.what)
         return int(match[1]) - 1 if match is not None else None
 
     def at(self, base: int | None) -> int:
-        """Its time on the axis that starts at `base`."""
+        """Return its time on the axis that starts at `base`."""
         return self.t + onto_axis(int(self.ts * 1e6) - self.t, base)
 
 
 def deeds_of(lines: Iterable[bytes]) -> list[Deed]:
-    """Parse the record of a run. Faults on links and clocks are skipped because the nodes log them."""
-    out = []
+    """Parse the manual actions of a run. Faults on links and clocks are skipped because the nodes log them."""
+    actions = []
     for row in json_objects(lines):
         match row:
-            case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(verb), "what": str(what)} if verb != "fault":
-                out.append(Deed(t, float(ts), verb, what))
-    return out
+            case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(command), "what": str(target)} if command != "fault":
+                actions.append(Deed(t, float(ts), command, target))
+    return actions
 
 
 def pauses(deeds: Iterable[Deed], base: int | None, end: int, verbs: Sequence[str] = ("pause",)) -> list[tuple[int, int, int]]:
-    """(start, end, node) for each pause, or other absence that `verbs` begin. One that was never ended lasts until `end`."""
-    spans = []
-    paused: dict[int, int] = {}
-    for deed in deeds:
-        t, node = deed.at(base), deed.node
-        if node is not None and deed.verb in verbs:
-            paused.setdefault(node, t)
-        elif node is not None and node in paused:
-            spans.append((paused.pop(node), t, node))
-    return spans + [(t, max(t, end), node) for node, t in paused.items()]
+    """Return (start, end, node) for each interval in which a node was out of service.
+
+    One of `commands` begins an interval, and any other action on that node ends it. If there is none, it lasts until `end`.
+    """
+    intervals = []
+    down_since: dict[int, int] = {}
+    for action in deeds:
+        t = action.at(base)
+        node = action.node
+        if node is None:
+            continue
+        if action.verb in verbs:
+            down_since.setdefault(node, t)
+        elif node in down_since:
+            intervals.append((down_since.pop(node), t, node))
+    return intervals + [(t, max(t, end), node) for node, t in down_since.items()]

@@ -1,8 +1,8 @@
-"""Folds the events of all nodes into rounds. Pure.
+"""Assembles rounds from the events of all nodes. Pure.
 
 Events of different nodes may arrive in any order. Every decision made here (which event completes a round, which proposal was
 decided, which votes count) depends on terms, round numbers and positions in a node's own log, never on the order of arrival,
-so the same logs always give the same rounds. Terms never decrease within a log (rule 5), and a term has one leader.
+so the same logs always give the same rounds. Terms never decrease within a log (invariant 5), and a term has one leader.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from votesync_cli.votes.events import (
     Written,
 )
 
-LATE = 1.0  # seconds after the end of a round in which a vote counts as late; after that, the node had been away
+LATE = 1.0  # a vote up to this long after the end of a round counts as late; after that, the node was down
 MOST_AT_ONCE = 65_536  # rounds that a single vote can cover
-MOST_LOST = 256  # rounds that a leader may have proposed in vain
+MOST_LOST = 256  # rounds that a leader may have proposed without any of them being decided
 SPARE = 256  # traces without a proposal that may accumulate before they are removed
 
 
@@ -58,9 +58,13 @@ class VoteView(NamedTuple):
     reason: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """The fields that are set."""
-        more = {"us": self.us, "reason": self.reason or None}
-        return {"vote": self.kind, **{name: value for name, value in more.items() if value is not None}}
+        """Return the fields that are set."""
+        row: dict[str, Any] = {"vote": self.kind}
+        if self.us is not None:
+            row["us"] = self.us
+        if self.reason:
+            row["reason"] = self.reason
+        return row
 
 
 @dataclass(slots=True)
@@ -88,7 +92,7 @@ class Proposal:
 class RoundTrace:
     """All events of one round, including votes that cover several rounds.
 
-    `winner` is the proposal that was decided, or most likely was. It is None if another round took its place.
+    `winner` is the proposal that was decided, or most likely was. It is None if another round replaced it.
     """
 
     round: int
@@ -102,9 +106,11 @@ class RoundTrace:
     state: RoundState = "open"
 
     def supporters(self, proposal: Proposal) -> set[int]:
-        """The nodes whose own logs show that they voted for this version."""
+        """Return the nodes whose own logs show that they voted for this version."""
         voters = {vote.node for vote in self.votes if vote.round == self.round and vote.ok and vote.digest == proposal.digest}
-        return voters | ({proposal.ballot.node} if proposal.ballot else set())
+        if proposal.ballot is not None:
+            voters.add(proposal.ballot.node)
+        return voters
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,22 +162,25 @@ class RoundView:
     @property
     def earliest(self) -> int | None:
         """The earliest time of its messages."""
-        return min((gathered.earliest for gathered in self.messages.values()), default=None)
+        return min((share.earliest for share in self.messages.values()), default=None)
 
     @property
     def about(self) -> frozenset[int]:
         """The nodes that did more than vote yes."""
-        odd = [node for node, vote in self.votes.items() if vote.kind != "yes"]
-        ends = [node for node in (self.leader, self.finisher) if node is not None]
-        return frozenset({*self.messages, *odd, *ends, *(turn.writer for turn in self.turns)})
+        other_voters = [node for node, vote in self.votes.items() if vote.kind != "yes"]
+        leaders = [node for node in (self.leader, self.finisher) if node is not None]
+        writers = [turn.writer for turn in self.turns]
+        return frozenset({*self.messages, *other_voters, *leaders, *writers})
 
     def to_json(self) -> dict[str, Any]:
-        """The row as `tail --json` prints it."""
+        """Return the row as `tail --json` prints it."""
         return {
             "event": ROUND,
             **pick(self, "round", "state", "term", "leader", "ts", "digest", "count", "start", "end"),
             "bytes": self.size,
-            "messages": {str(node): {"count": g.many, "earliest": g.earliest} for node, g in sorted(self.messages.items())},
+            "messages": {
+                str(node): {"count": share.many, "earliest": share.earliest} for node, share in sorted(self.messages.items())
+            },
             "votes": {str(node): vote.to_json() for node, vote in sorted(self.votes.items())},
             **pick(self, "quorum_us", "written_us"),
             "turns": [pick(turn, "writer", "owner", "messages", "start", "end") for turn in self.turns],
@@ -184,7 +193,7 @@ Item = RoundView | Happening
 
 @dataclass(slots=True)
 class RoundFold:
-    """The rounds that have not been emitted yet."""
+    """Collects the events of each round until the round is emitted."""
 
     emitted: int = -1
     _traces: dict[int, RoundTrace] = field(default_factory=dict)
@@ -193,14 +202,14 @@ class RoundFold:
     _repairs: list[Repair] = field(default_factory=list)
 
     def __len__(self) -> int:
-        """How many rounds there are."""
+        """Return the number of proposed rounds that have not been emitted."""
         return len(self._order)
 
     def head(self) -> int | None:
-        """The lowest of them."""
+        """Return the lowest round that has not been emitted, or None if there is none."""
         return self._order[0] if self._order else None
 
-    # --- what a node says ---
+    # --- adding events ---
 
     def note(self, event: Event) -> None:
         """Add an event."""
@@ -211,13 +220,13 @@ class RoundFold:
         trace = self.trace(event.round)
         match event:
             case Vote():
-                self._note_vote(event, trace)
+                self._add_vote(event, trace)
             case Ballot():
-                proposal = self._proposal(trace, event.digest, event)
+                proposal = self._add_proposal(trace, event.digest, event)
                 if proposal.ballot is None or event.term < proposal.ballot.term:
                     proposal.ballot = event
             case Decided():
-                proposal = self._proposal(trace, event.digest, event)
+                proposal = self._add_proposal(trace, event.digest, event)
                 if proposal.decided is None or event.term < proposal.decided.term:
                     proposal.decided = event
             case Written():
@@ -230,21 +239,22 @@ class RoundFold:
             case Timeout():
                 trace.timeouts.append(event)
 
-    def _note_vote(self, vote: Vote, trace: RoundTrace) -> None:
+    def _add_vote(self, vote: Vote, trace: RoundTrace) -> None:
         trace.votes.append(vote)
         if vote.ok and vote.digest:  # a killed leader may not have logged its last ballots
-            self._proposal(trace, vote.digest, vote)
-        for index in range(max(vote.first, vote.round - MOST_AT_ONCE, self.emitted + 1), vote.round):
+            self._add_proposal(trace, vote.digest, vote)
+        first_round = max(vote.first, vote.round - MOST_AT_ONCE, self.emitted + 1)
+        for index in range(first_round, vote.round):
             self.trace(index).votes.append(vote)
 
     def trace(self, index: int) -> RoundTrace:
-        """The events of a round."""
+        """Return the trace of a round, and create it if there is none."""
         trace = self._traces.get(index)
         if trace is None:
             trace = self._traces[index] = RoundTrace(index)
         return trace
 
-    def _proposal(self, trace: RoundTrace, digest: str, event: AboutRound) -> Proposal:
+    def _add_proposal(self, trace: RoundTrace, digest: str, event: AboutRound) -> Proposal:
         if not trace.proposals:
             heapq.heappush(self._order, trace.round)
         proposal = trace.proposals.setdefault(digest, Proposal(digest, event))
@@ -254,44 +264,52 @@ class RoundFold:
     # --- how a round ended ---
 
     def ending(self, index: int) -> Event | None:
-        """The first event, by term and position, that shows that the round is in the file; None if there is none yet."""
+        """Return the first event, by term and position, that shows that the round is in the file, or None."""
         written = next((event for event in self._written if event.round >= index), None)
-        winner = self._winner(index, written.term if written else None)
+        winner = self._find_winner(index, written.term if written else None)
         ballot = winner.ballot
         if ballot is None:
             return written
         if ballot.count == 0 and winner.decided is not None:  # nothing to write
             return winner.decided
-        repairs: list[Event] = [event for event in self._repairs if event.end >= ballot.end and event.term >= ballot.term]
-        return min([*repairs, *([written] if written else [])], key=lambda event: (event.term, event.seq), default=None)
+        candidates: list[Event] = [event for event in self._repairs if event.end >= ballot.end and event.term >= ballot.term]
+        if written is not None:
+            candidates.append(written)
+        return min(candidates, key=lambda event: (event.term, event.seq), default=None)
 
     def last_word(self, index: int) -> Event:
-        """The last known event of a round that was never reported as written."""
-        winner = self._winner(index, None)
+        """Return the last known event of a round that was never reported as written."""
+        winner = self._find_winner(index, None)
         return winner.decided or winner.ballot or winner.first
 
-    def _winner(self, index: int, term: int | None) -> Proposal:
-        """The proposal that a leader reports as decided, or else the one with the most votes, or else the newest."""
+    def _find_winner(self, index: int, term: int | None) -> Proposal:
+        """Return the proposal that a leader reports as decided, or else the one with the most votes, or else the newest."""
         trace = self._traces[index]
         proposals = list(trace.proposals.values())
         if len(proposals) == 1:
             return proposals[0]
         decided = [proposal for proposal in proposals if proposal.decided is not None]
         possible = [proposal for proposal in proposals if term is None or proposal.term <= term]
-        return max(decided or possible or proposals, key=lambda p: (len(trace.supporters(p)), p.term, p.digest))
+        candidates = decided or possible or proposals
+        return max(candidates, key=lambda proposal: (len(trace.supporters(proposal)), proposal.term, proposal.digest))
 
-    # --- telling ---
+    # --- emitting rounds ---
 
     def vote_place(self, index: int, node: int) -> int:
-        """Where a node's own ballot or vote on a round is in its log, or -1."""
+        """Return the `seq` of a node's last ballot or vote on a round, or -1 if it logged none."""
         trace = self._traces[index]
         ballots = (proposal.ballot for proposal in trace.proposals.values() if proposal.ballot is not None)
         return max((event.seq for event in (*trace.votes, *ballots) if event.node == node), default=-1)
 
     def in_time(self, index: int, end: Event) -> Collection[int]:
-        """The nodes whose votes had reached the leader when the round ended."""
-        decided = self._winner(index, end.term).decided
-        return {*(decided.votes if decided else ()), *(end.late if isinstance(end, Written) else ())}
+        """Return the nodes whose votes had reached the leader when the round ended."""
+        decided = self._find_winner(index, end.term).decided
+        voters: set[int] = set()
+        if decided is not None:
+            voters.update(decided.votes)
+        if isinstance(end, Written):
+            voters.update(end.late)
+        return voters
 
     def tell(self, index: int, ending: Event | None, nodes: Iterable[int]) -> Iterator[RoundView]:
         """Emit and remove a round, preceded by the proposals that it replaced. `ending` is the event that shows it is written.
@@ -300,36 +318,48 @@ class RoundFold:
         decided before the logs begin are skipped.
         """
         end = ending or self.last_word(index)
-        trace, winner = self._traces[index], self._winner(index, end.term)
+        trace = self._traces[index]
+        winner = self._find_winner(index, end.term)
         trace.winner = None if self._is_lost(index, winner) else winner
-        trace.state = "written" if ending else "decided" if winner.decided else "open"
-        proposals = sorted(
-            trace.proposals.values(), key=lambda proposal: (proposal is trace.winner, proposal.term, proposal.digest)
-        )
+        if ending is not None:
+            trace.state = "written"
+        elif winner.decided is not None:
+            trace.state = "decided"
+        else:
+            trace.state = "open"
+        proposals = list(trace.proposals.values())
+        proposals.sort(key=lambda proposal: (proposal is trace.winner, proposal.term, proposal.digest))
         for proposal in proposals:
             is_known = self.emitted >= 0 or proposal.ballot is not None or proposal.decided is not None
-            if is_known and (proposal is trace.winner or proposal.term <= end.term):
-                yield _view(trace, proposal, end, sorted(nodes), trace.state if proposal is trace.winner else "replaced")
-        self._forget(index, trace.winner.ballot if trace.winner else None)
+            if not is_known:
+                continue
+            if proposal is trace.winner:
+                yield _build_view(trace, proposal, end, sorted(nodes), trace.state)
+            elif proposal.term <= end.term:
+                yield _build_view(trace, proposal, end, sorted(nodes), "replaced")
+        self._remove_round(index, trace.winner.ballot if trace.winner else None)
 
     def _is_lost(self, index: int, proposal: Proposal) -> bool:
-        """Whether a no-op, which is never logged, was decided instead. Then a later leader's next round starts where it did.
+        """Return whether a no-op, which is never logged, was decided instead of the proposal.
 
-        Rounds of the same leader in between may have been lost with it.
+        In that case, the next round of a later leader starts at the proposal's offset or before it. The rounds in between
+        may have been lost too.
         """
         ballot = proposal.ballot
         if proposal.decided is not None or ballot is None:
             return False
-        for later in range(index + 1, index + MOST_LOST):
-            trace = self._traces.get(later)
-            follower = self._winner(later, None) if trace is not None and trace.proposals else None
-            if follower is not None and follower.ballot is not None and follower.term > ballot.term:
-                return follower.ballot.offset < ballot.end
-            if follower is not None and follower.decided is not None:
+        for later_index in range(index + 1, index + MOST_LOST):
+            trace = self._traces.get(later_index)
+            if trace is None or not trace.proposals:
+                continue
+            later = self._find_winner(later_index, None)
+            if later.ballot is not None and later.term > ballot.term:
+                return later.ballot.offset < ballot.end
+            if later.decided is not None:
                 return False
         return False
 
-    def _forget(self, index: int, ballot: Ballot | None) -> None:
+    def _remove_round(self, index: int, ballot: Ballot | None) -> None:
         del self._traces[index]
         heapq.heappop(self._order)
         self.emitted = index
@@ -341,12 +371,16 @@ class RoundFold:
             self._traces = {number: trace for number, trace in self._traces.items() if number > index}
 
 
-def _view(trace: RoundTrace, proposal: Proposal, end: Event, nodes: Iterable[int], state: RoundState) -> RoundView:
-    ballot, decided, replaced = proposal.ballot, proposal.decided, state == "replaced"
-    counts = state != "written"  # without an end, everything counts
-    grants = [event for event in trace.grants if not replaced and (counts or _is_before(event, end))]
-    stalls = [event for event in trace.timeouts if not replaced and (counts or _is_before(event, end))]
-    first = min(grants, key=lambda grant: (grant.turn, grant.term, grant.seq), default=None)
+def _build_view(trace: RoundTrace, proposal: Proposal, end: Event, nodes: Iterable[int], state: RoundState) -> RoundView:
+    ballot = proposal.ballot
+    decided = proposal.decided
+    replaced = state == "replaced"
+    grants = [] if replaced else trace.grants
+    stalls = [] if replaced else trace.timeouts
+    if state == "written":  # ignore what was logged after the round had ended
+        grants = [event for event in grants if _is_before(event, end)]
+        stalls = [event for event in stalls if _is_before(event, end)]
+    first_grant = min(grants, key=lambda grant: (grant.turn, grant.term, grant.seq), default=None)
     report = end if isinstance(end, Written) and end.round == trace.round else None
     return RoundView(
         round=trace.round,
@@ -359,11 +393,11 @@ def _view(trace: RoundTrace, proposal: Proposal, end: Event, nodes: Iterable[int
         start=ballot.offset if ballot else None,
         end=ballot.end if ballot else None,
         messages=ballot.messages if ballot else {},
-        votes={node: _vote(trace, proposal, end, node, report, replaced=replaced) for node in nodes},
+        votes={node: _find_vote(trace, proposal, end, node, report, replaced=replaced) for node in nodes},
         quorum_us=decided.quorum_us if decided else None,
         written_us=report.took_us if report else None,
-        turns=_with_stand_ins(first, grants) if first else (),
-        unlisted=first.more if first else 0,
+        turns=_turns_with_stand_ins(first_grant, grants) if first_grant else (),
+        unlisted=first_grant.more if first_grant else 0,
         attempts=len(grants),
         stalls=len(stalls),
         finisher=end.node if state == "written" else None,
@@ -371,18 +405,26 @@ def _view(trace: RoundTrace, proposal: Proposal, end: Event, nodes: Iterable[int
     )
 
 
-def _vote(trace: RoundTrace, proposal: Proposal, end: Event, node: int, report: Written | None, *, replaced: bool) -> VoteView:
-    decided, ballot = proposal.decided, proposal.ballot
+def _find_vote(
+    trace: RoundTrace, proposal: Proposal, end: Event, node: int, report: Written | None, *, replaced: bool
+) -> VoteView:
+    """Return how a node voted: according to the leader's log if possible, or else according to its own."""
+    decided = proposal.decided
+    ballot = proposal.ballot
     if decided is not None and node in decided.votes:
         return VoteView("yes", decided.votes[node])
     if decided is not None and report is not None and node in report.late:
         return VoteView("late", report.late[node])
     # A node that accepts several rounds at once accepts the decided ones.
-    own = [vote for vote in trace.votes if vote.node == node and _counts(vote, trace.round, proposal, end, sure=replaced)]
-    if any(vote.ok for vote in own):
+    own_votes = [
+        vote
+        for vote in trace.votes
+        if vote.node == node and _vote_applies(vote, trace.round, proposal, end, needs_digest=replaced)
+    ]
+    if any(vote.ok for vote in own_votes):
         return VoteView("yes" if decided is None else "late")
-    if own:
-        return VoteView("no", None, own[-1].reason)
+    if own_votes:
+        return VoteView("no", None, own_votes[-1].reason)
     if decided is None and ballot is not None and ballot.node == node:
         return VoteView("yes")
     return VoteView("silent")
@@ -392,41 +434,42 @@ def _is_before(event: Event, end: Event) -> bool:
     return event.term < end.term or (event.node == end.node and event.seq < end.seq)
 
 
-def _counts(vote: Vote, index: int, proposal: Proposal, end: Event, *, sure: bool) -> bool:
-    """Whether a vote is for this proposal and was cast before the voter's log moved past the round.
+def _vote_applies(vote: Vote, index: int, proposal: Proposal, end: Event, *, needs_digest: bool) -> bool:
+    """Return whether a vote is for this proposal and was cast before the voter's log moved past the round.
 
-    A vote on several rounds has the digest of the last one only. With `sure`, it does not count for the others.
+    A vote on several rounds has the digest of the last one only. With `needs_digest`, it does not count for the others.
     """
     if vote.before >= Position(vote.before.cluster, end.term, index) or vote.ts > end.ts + LATE:
         return False
     if vote.round == index and vote.digest:
         return vote.digest == proposal.digest
-    return not sure and vote.term >= proposal.term
+    return not needs_digest and vote.term >= proposal.term
 
 
-def _with_stand_ins(first: Grant, grants: Collection[Grant]) -> tuple[TurnView, ...]:
-    """The turns, with the leader as stand-in where it wrote for an absent owner. Later grants override earlier ones."""
+def _turns_with_stand_ins(first: Grant, grants: Collection[Grant]) -> tuple[TurnView, ...]:
+    """Return the turns, with the leader as stand-in where it wrote for an absent owner. Later grants override earlier ones."""
     turns = list(first.turns)
     for grant in sorted(grants, key=lambda grant: (grant.term, grant.seq)):
-        for place in range(grant.turn - first.turn, len(turns)):
-            owner = turns[place].owner
+        for index in range(grant.turn - first.turn, len(turns)):
+            owner = turns[index].owner
             stand_in = grant.node if owner in grant.absent and owner != grant.node else None
-            if stand_in != turns[place].stand_in:
-                turns[place] = turns[place]._replace(stand_in=stand_in)
+            if stand_in != turns[index].stand_in:
+                turns[index] = turns[index]._replace(stand_in=stand_in)
     return tuple(turns)
 
 
 def fold_rounds(events: Iterable[Event]) -> tuple[list[RoundView], dict[int, RoundTrace]]:
-    """Fold finished logs. Returns the rounds in order, and the events of each round by its number."""
-    fold, nodes = RoundFold(), set[int]()
+    """Assemble the rounds of finished logs. Return the rounds in order, and the trace of each round by its number."""
+    assembler = RoundFold()
+    nodes: set[int] = set()
     for event in events:
         nodes.add(event.node)
         if isinstance(event, Start):
             nodes.update(event.members)
-        fold.note(event)
+        assembler.note(event)
     views: list[RoundView] = []
     traces: dict[int, RoundTrace] = {}
-    while (index := fold.head()) is not None:
-        traces[index] = fold.trace(index)
-        views += fold.tell(index, fold.ending(index), nodes)
+    while (index := assembler.head()) is not None:
+        traces[index] = assembler.trace(index)
+        views += assembler.tell(index, assembler.ending(index), nodes)
     return views, traces

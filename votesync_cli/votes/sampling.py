@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
+from typing import NamedTuple
 
 from node_runtime.protocol import votelog
 from votesync_cli.votes.text import round_numbers
@@ -19,17 +20,17 @@ SHOWN = 40.0  # rounds per second that are shown then
 PERIOD = 1.0  # seconds between measurements of the rate
 LINES = 4  # lines per round in a leader's log, usually; if that is too few, more are requested
 
-_ABOUT_ROUND = re.compile(r'"event": ?"(?:ballot|vote|decided|grant|turn|written)"')
+_ROUND_EVENT = re.compile(r'"event": ?"(?:ballot|vote|decided|grant|turn|written)"')
 _ROUND = re.compile(r'"round": ?(\d{1,18})\b')
 _FIRST = re.compile(r'"first": ?(\d{1,18})\b')
-_LAST = re.compile(rb'.*"round":(\d{1,18}),', re.DOTALL)
+_LAST_ROUND = re.compile(rb'.*"round":(\d{1,18}),', re.DOTALL)
 
 
 @dataclass(slots=True)
 class Sampler:
-    """Filters log lines before they are decoded. Rounds up to `floor` are skipped altogether.
+    """Filters log lines before they are decoded. Rounds up to `skip_up_to` are skipped altogether.
 
-    Above `above` rounds per second, about `shown` of them are kept.
+    Above `max_rate` rounds per second, only the multiples of `interval` are kept, which are about `target_rate` per second.
     """
 
     floor: int = 0
@@ -38,14 +39,14 @@ class Sampler:
     every: int = 1
     rate: float = 0.0
     highest: int = 0
-    _since: int = 0
-    _before: int = 1
-    _looked: float | None = None
-    _at: int = 0
+    _changed_at_round: int = 0  # the current interval applies to the rounds after this one
+    _previous_interval: int = 1
+    _measured_at: float | None = None
+    _measured_round: int = 0
 
     def wants(self, line: str) -> bool:
-        """Whether to decode a line: every line except those about skipped rounds."""
-        if _ABOUT_ROUND.search(line) is None:
+        """Return whether to decode a line: every line except those about skipped rounds."""
+        if _ROUND_EVENT.search(line) is None:
             return True
         match = _ROUND.search(line)
         if match is None:
@@ -54,88 +55,117 @@ class Sampler:
         self.highest = max(self.highest, last)
         if last <= self.floor:
             return False
-        if self.every == 1 and last > self._since:
+        if self.every == 1 and last > self._changed_at_round:
             return True
-        named = _FIRST.search(line)
-        return any(self._shows(index) for index in self._multiples(int(named[1]) if named else last, last))
+        first_match = _FIRST.search(line)
+        first = int(first_match[1]) if first_match else last
+        return any(self._is_shown(index) for index in self._last_multiples(first, last))
 
     def sieve(self, text: bytes) -> bytes:
-        """Remove most of the lines that `wants` would refuse from a text of whole lines, ten times as fast."""
-        if self.every == 1 or self._before != self.every:
+        """Remove most of the lines that `wants_line` would refuse from a text of whole lines. This is ten times as fast."""
+        if self.every == 1 or self._previous_interval != self.every:
             return text
-        if last := _LAST.match(text):
+        if last := _LAST_ROUND.match(text):
             self.highest = max(self.highest, int(last[1]))
-        return _about_others(self.every).sub(b"", text)
+        return _skipped_lines_pattern(self.every).sub(b"", text)
 
     def look(self, now: float) -> bool:
-        """Measure the rate, at most once per period. Returns whether the sampling has changed."""
-        if self._looked is None or self.highest < self._at:
-            self._looked, self._at = now, self.highest
+        """Measure the rate, at most once per period. Return True if the sampling interval has changed."""
+        if self._measured_at is None or self.highest < self._measured_round:
+            self._start_measurement(now)
             return False
-        passed = now - self._looked
-        if passed < PERIOD:
+        elapsed = now - self._measured_at
+        if elapsed < PERIOD:
             return False
-        self.rate = (self.highest - self._at) / passed
-        self._looked, self._at = now, self.highest
-        wanted = (
-            sampling_interval(self.rate, self.shown) if self.rate > (self.above if self.every == 1 else self.above / 2) else 1
-        )
-        a_step_down = 1 < wanted < self.every <= 2.5 * wanted
-        if wanted == self.every or a_step_down:
-            self._before = self.every  # by now, all logs have passed the rounds before the last change
+        self.rate = (self.highest - self._measured_round) / elapsed
+        self._start_measurement(now)
+        # So that the interval does not flip back and forth, sampling ends only at half the rate at which it begins, and a
+        # decrease by a single step is ignored.
+        threshold = self.above if self.every == 1 else self.above / 2
+        wanted = sampling_interval(self.rate, self.shown) if self.rate > threshold else 1
+        is_one_step_down = 1 < wanted < self.every <= 2.5 * wanted
+        self._previous_interval = self.every  # by now, all logs have passed the rounds before the last change
+        if wanted == self.every or is_one_step_down:
             return False
-        self._before, self.every, self._since = self.every, wanted, self.highest
+        self.every = wanted
+        self._changed_at_round = self.highest
         return True
 
-    def _shows(self, index: int) -> bool:
-        return index % (self.every if index > self._since else self._before) == 0
+    def _start_measurement(self, now: float) -> None:
+        self._measured_at = now
+        self._measured_round = self.highest
 
-    def _multiples(self, first: int, last: int) -> tuple[int, ...]:
-        """The rounds in a range that may be shown: the last multiple of each interval."""
-        within = (last - last % self.every, min(last, self._since) - min(last, self._since) % self._before)
-        return tuple(index for index in within if first <= index <= last)
+    def _is_shown(self, index: int) -> bool:
+        interval = self.every if index > self._changed_at_round else self._previous_interval
+        return index % interval == 0
+
+    def _last_multiples(self, first: int, last: int) -> tuple[int, ...]:
+        """Return the rounds in a range that may be shown: the last multiple of the current and of the previous interval."""
+        last_before_change = min(last, self._changed_at_round)
+        candidates = (last - last % self.every, last_before_change - last_before_change % self._previous_interval)
+        return tuple(index for index in candidates if first <= index <= last)
 
 
 @cache
-def _about_others(every: int) -> re.Pattern[bytes]:
-    """The lines, as nodes write them, about one round that is no multiple of a sampling interval."""
-    first, zeros = str(every)[0], str(every)[1:]
-    multiple = {"1": "", "2": "[02468]", "5": "[05]"}[first] + zeros
+def _skipped_lines_pattern(interval: int) -> re.Pattern[bytes]:
+    """Return a pattern for the lines about a single round that is not a multiple of `interval`.
+
+    It matches only the exact form in which votesync's own nodes write them.
+    """
+    # The interval is 1, 2 or 5 followed by zeros, so its multiples can be recognized by their last digits.
+    first_digit = str(interval)[0]
+    zeros = str(interval)[1:]
+    multiple = {"1": "", "2": "[02468]", "5": "[05]"}[first_digit] + zeros
     kind = r'(?:ballot|decided|grant|turn|written)","term":\d+|vote","term":\d+,"first":(\d+)(?=,"round":\1,)'
-    other = rf'^{{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:{kind}),"round":(?!\d*{multiple},)\d+,.*\n'
-    return re.compile(other.encode(), re.MULTILINE)
+    line = rf'^{{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:{kind}),"round":(?!\d*{multiple},)\d+,.*\n'
+    return re.compile(line.encode(), re.MULTILINE)
 
 
 def mentions_round(line: str, number: int) -> bool:
-    """Whether a line is about this round, alone or among others."""
+    """Return whether a line is about this round, alone or among others."""
     last = _ROUND.search(line)
-    return last is not None and int(last[1]) >= number >= int((_FIRST.search(line) or last)[1])
+    if last is None:
+        return False
+    first = _FIRST.search(line) or last
+    return int(first[1]) <= number <= int(last[1])
 
 
 def sampling_interval(rate: float, shown: float = SHOWN) -> int:
-    """The sampling interval for a rate in rounds per second: 1, 2, 5, 10, 20, 50 …"""
+    """Return the sampling interval for a rate in rounds per second: 1, 2, 5, 10, 20, 50 …"""
     return next(step for step in round_numbers() if rate / step <= shown)
 
 
 def begin_of_last(rounds: int, read: Callable[[int], Sequence[Sequence[str]]]) -> float | None:
-    """When the last `rounds` rounds began, in Unix seconds; None if there are no others.
+    """Return when the last `rounds` rounds began, in Unix seconds, or None if there are no earlier ones.
 
-    `read` returns the last n lines of each log. It may return a few less because Docker counts the pieces of a long line; less
-    than half means that the log has no more.
+    `read` returns the last n lines of each log. It may return a few less, because Docker counts each chunk of a long line.
+    Less than half means that the log has no more.
     """
-    count = LINES * rounds
+    line_count = LINES * rounds
     while True:
-        logs = [(2 * len(lines) < count, list(_rounds_in(lines))) for lines in read(count)]
-        floor = max((index for _, mentions in logs for index, _ in mentions), default=0) - rounds
-        if floor <= 0 and all(is_whole for is_whole, _ in logs):
+        logs = [_LogTail(2 * len(lines) < line_count, list(_rounds_in(lines))) for lines in read(line_count)]
+        mentions = [mention for log in logs for mention in log.mentions]
+        last_skipped = max((index for index, _ in mentions), default=0) - rounds
+        if last_skipped <= 0 and all(log.is_whole for log in logs):
             return None
-        if all(is_whole or any(index <= floor for index, _ in mentions) for is_whole, mentions in logs):
-            return min((ts for _, mentions in logs for index, ts in mentions if index > floor), default=None)
-        count *= 4
+        if all(log.reaches_back_to(last_skipped) for log in logs):
+            return min((ts for index, ts in mentions if index > last_skipped), default=None)
+        line_count *= 4
+
+
+class _LogTail(NamedTuple):
+    """The end of a log: whether it is the whole log, and (round, time) for each of its events about a round."""
+
+    is_whole: bool
+    mentions: list[tuple[int, float]]
+
+    def reaches_back_to(self, round_number: int) -> bool:
+        """Return whether it has all events about the rounds after this one."""
+        return self.is_whole or any(index <= round_number for index, _ in self.mentions)
 
 
 def _rounds_in(lines: Sequence[str]) -> Iterator[tuple[int, float]]:
-    """(round, time) of each event of a round. The time is not corrected: logs are cut by the node's own clock."""
+    """Yield (round, time) for each event of a round. The time is not corrected: logs are cut by the node's own clock."""
     for line in lines:
         event = votelog.decode(line)
         if event is not None and isinstance(index := event.get("round"), int):

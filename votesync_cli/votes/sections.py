@@ -1,4 +1,4 @@
-"""The critical sections that a node of your own prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Pure.
+"""The critical sections that a custom node prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Pure.
 
 The node takes the times itself, while it holds its lock. So an overlap is real however late its output is read.
 """
@@ -11,13 +11,14 @@ from decimal import Decimal
 from typing import NamedTuple
 
 # Not anchored to the line: threads that print at the same time share lines.
-_MARK = re.compile(r"(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
-_BARE_MARK = re.compile(r"\s*(ENTER|LEAVE)\b")
-_MICROSECONDS = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}  # by digits of a Unix time
+_MARKER = re.compile(r"(ENTER|LEAVE):?[ \t]+(\d{10,19}(?:\.\d+)?)")
+_BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
+# The number of digits of a Unix time shows its unit.
+_MICROSECONDS_PER_UNIT = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}
 
 
 class Section(NamedTuple):
-    """A time in which a node was in its critical section, in microseconds.
+    """An interval in which a node was in its critical section, in microseconds.
 
     If the node printed no LEAVE, because it died or still waits, only the moment of entering is known: `end` is `start`.
     """
@@ -44,7 +45,7 @@ def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Secti
     """Return the sections in the output of one node. `shift` is added to its Unix times in microseconds."""
     sections: list[Section] = []
     for line in lines:
-        for word, time in _marks(line):
+        for word, time in _find_markers(line):
             moment = time + shift
             if word == "ENTER":
                 sections.append(Section(moment, moment, node, has_left=False))
@@ -53,21 +54,21 @@ def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Secti
     return sections
 
 
-def _marks(line: str) -> Iterator[tuple[str, int]]:
-    for word, number in _MARK.findall(line):
-        unit = _MICROSECONDS.get(len(number.partition(".")[0]))
+def _find_markers(line: str) -> Iterator[tuple[str, int]]:
+    for word, number in _MARKER.findall(line):
+        unit = _MICROSECONDS_PER_UNIT.get(len(number.partition(".")[0]))
         if unit is not None:
             yield word, int(Decimal(number) * unit)
 
 
 def is_mark(line: str) -> bool:
-    """Whether a line has an ENTER or a LEAVE with its time."""
-    return any(_marks(line))
+    """Return whether a line has an ENTER or a LEAVE with its time."""
+    return any(_find_markers(line))
 
 
 def is_mark_without_time(line: str) -> bool:
-    """Whether a line begins with ENTER or LEAVE, but has no Unix time."""
-    return _BARE_MARK.match(line) is not None and not is_mark(line)
+    """Return whether a line begins with ENTER or LEAVE, but has no Unix time."""
+    return _BARE_MARKER.match(line) is not None and not is_mark(line)
 
 
 def find_overlaps(sections: Iterable[Section]) -> list[Overlap]:

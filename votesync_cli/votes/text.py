@@ -7,47 +7,74 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, tzinfo
 
-MANY = 6  # nodes that are named one by one
+MAX_LISTED_NODES = 6  # longer lists are abbreviated to ranges
 BARS = "▁▂▃▄▅▆▇█"
 
 
 def duration(us: int | None) -> str:
-    """Microseconds in three digits: `310µs`, `1.25ms`, `12.3ms`, `250ms`, `1.25s`."""
+    """Format microseconds with three digits: `310µs`, `1.25ms`, `12.3ms`, `250ms`, `1.25s`."""
     if us is None:
         return "-"
     if us < 1000:
         return f"{us}µs"
-    value, unit = (us / 1000, "ms") if us < 999_500 else (us / 1_000_000, "s")
-    return f"{value:.{2 if value < 9.995 else 1 if value < 99.95 else 0}f}{unit}"
+    if us < 999_500:
+        return f"{_three_digits(us / 1000)}ms"
+    return f"{_three_digits(us / 1_000_000)}s"
+
+
+def _three_digits(value: float) -> str:
+    if value < 9.995:
+        return f"{value:.2f}"
+    if value < 99.95:
+        return f"{value:.1f}"
+    return f"{value:.0f}"
 
 
 def round_duration(us: int) -> str:
-    """One of `round_numbers` as a duration: `200ms`, `2s`."""
+    """Format a value of `one_two_five_series` as a duration without decimals: `200ms`, `2s`."""
     return duration(us).replace(".00", "").replace(".0", "")
 
 
 def clock(ts: float, zone: tzinfo | None = None) -> str:
-    """The time of day of Unix seconds, with milliseconds; local where no zone is given."""
+    """Format Unix seconds as a time of day with milliseconds, in local time if no zone is given."""
     return datetime.fromtimestamp(ts, zone).strftime("%H:%M:%S.%f")[:-3]
 
 
 def count(number: int | None) -> str:
-    """A number with thousands separators, or `-` for None."""
+    """Format a number with thousands separators, and None as `-`."""
     return "-" if number is None else f"{number:,}"
 
 
 def list_text(nodes: Iterable[int]) -> str:
-    """`0, 1 and 2`; many nodes are abbreviated to ranges such as `3 to 8`."""
+    """Format node ids as `0, 1 and 2`. A long list is abbreviated to ranges such as `3 to 8`."""
     ids = list(nodes)
-    names = [str(node) for node in ids]
-    if len(ids) > MANY:
-        runs = [[node for _, node in run] for _, run in itertools.groupby(enumerate(ids), lambda item: item[1] - item[0])]
-        names = [name for run in runs for name in ([f"{run[0]} to {run[-1]}"] if len(run) > 2 else map(str, run))]
-    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}" if names else "none"
+    if not ids:
+        return "none"
+    names = _abbreviate_ranges(ids) if len(ids) > MAX_LISTED_NODES else [str(node) for node in ids]
+    if len(names) == 1:
+        return names[0]
+    return f"{', '.join(names[:-1])} and {names[-1]}"
+
+
+def _abbreviate_ranges(ids: Sequence[int]) -> list[str]:
+    """Return the ids as strings, with three or more consecutive ones joined as `3 to 8`."""
+    runs: list[list[int]] = []
+    for node in ids:
+        if runs and node == runs[-1][-1] + 1:
+            runs[-1].append(node)
+        else:
+            runs.append([node])
+    names = []
+    for run in runs:
+        if len(run) > 2:
+            names.append(f"{run[0]} to {run[-1]}")
+        else:
+            names.extend(map(str, run))
+    return names
 
 
 def nodes_text(nodes: Sequence[int]) -> str:
-    """`node 1`, or `nodes 0, 1 and 3`."""
+    """Format node ids as `node 1` or `nodes 0, 1 and 3`."""
     return f"node{'s' if len(nodes) > 1 else ''} {list_text(nodes)}"
 
 
@@ -63,14 +90,16 @@ def damaged_part(part: str, start: int, end: int) -> str:
 
 
 def round_numbers() -> Iterator[int]:
-    """1, 2, 5, 10, 20, 50 and so on."""
+    """Yield 1, 2, 5, 10, 20, 50 and so on."""
     return (step * 10**power for power in itertools.count() for step in (1, 2, 5))
 
 
 def sparkline(values: Sequence[float]) -> str:
-    """One bar per value, scaled to the greatest."""
-    top = max(values, default=0.0)
-    return "".join(BARS[round(value / top * (len(BARS) - 1)) if top > 0 else 0] for value in values)
+    """Return one bar per value, scaled to the maximum."""
+    maximum = max(values, default=0.0)
+    if maximum <= 0:
+        return BARS[0] * len(values)
+    return "".join(BARS[round(value / maximum * (len(BARS) - 1))] for value in values)
 
 
 # --- for screen readers (`--plain`) ---
@@ -86,7 +115,7 @@ _UNITS = {
     "GB": "gigabyte",
 }
 _AMOUNT = re.compile(r"(?<![\w.,+:-])(\d[\d,]*(?:\.\d+)?) ?(µs|us|ms|s|min|[kMG]B)(?!\w|:\d)")
-_READ = (
+_SYMBOL_WORDS = (
     (re.compile(r" ?± ?"), " plus or minus "),
     (re.compile(r" ?(?:↔|<->) ?"), " and "),
     (re.compile(r" ?(?:→|->) ?"), " then "),
@@ -99,11 +128,11 @@ _READ = (
 
 def spelled_out(text: str) -> str:
     """Spell out units and symbols. Do not use it on quotations."""
-    text = _AMOUNT.sub(_amount, text)
-    for sign, words in _READ:
-        text = sign.sub(words, text)
+    text = _AMOUNT.sub(_spell_out_amount, text)
+    for pattern, words in _SYMBOL_WORDS:
+        text = pattern.sub(words, text)
     return text
 
 
-def _amount(match: re.Match[str]) -> str:
+def _spell_out_amount(match: re.Match[str]) -> str:
     return f"{match[1]} {_UNITS[match[2]]}{'' if match[1] == '1' else 's'}"

@@ -12,7 +12,7 @@ class VoterHistory:
     """The lists of voters, each under the first round that it applies to. A list is None if it is not known."""
 
     def __init__(self) -> None:
-        self._stated: dict[int, tuple[int, ...]] = {}
+        self._stated: dict[int, tuple[int, ...]] = {}  # reported by a running node
         self._logged: dict[int, tuple[int, ...] | None] = {}
         self._undecided: Members | None = None
 
@@ -37,7 +37,7 @@ class VoterHistory:
             self._undecided = None
 
     def voters_of(self, round_number: int) -> tuple[int, ...] | None:
-        """Return the nodes that may vote on a round, or None if the logs that were read do not tell."""
+        """Return the nodes that may vote on a round, or None if the logs that were read do not say."""
         lists = {**self._logged, **self._stated}
         earlier = [first_round for first_round in lists if first_round <= round_number]
         return lists[max(earlier)] if earlier else None

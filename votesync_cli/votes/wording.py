@@ -1,7 +1,7 @@
-"""Puts the events of the vote log into English. Pure.
+"""Describes the events of the vote log in English. Pure.
 
-`phrase` goes with the name of a node, as in a diagram. `sentence` stands alone and combines what several nodes logged alike,
-as in `tail`. `past` is for explanations.
+`describe_event` returns a phrase that follows the name of a node, as in a diagram. `describe_group` returns a whole sentence
+about what one or several nodes logged, as in `tail`. `describe_in_past_tense` is for `explain`.
 """
 
 from __future__ import annotations
@@ -19,25 +19,57 @@ from votesync_cli.votes.events import Event, Happening
 from votesync_cli.votes.faults import merge_cuts
 from votesync_cli.votes.text import damaged_part, duration, list_text, nodes_text
 
-MOST_WRITERS = 12  # named in a phrase
+MAX_NAMED_WRITERS = 8  # in the description of a grant
 
-# Combined into one sentence if several nodes log them alike.
-SHARED = (events.Start, events.Stop, events.PeerDown, events.PeerUp, events.Voted, events.Follow, events.Fault, events.Heal)
-# Happenings are alike if these fields are, as far as they have them.
-ALIKE = ("round", "turn", "pre", "peer", "leader", "candidate", "reason", "last", "recovering", "fault", "error", "to", "ok")
-_NEUTRAL = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
+# These are combined into one sentence if several nodes log similar ones.
+_COMBINED_TYPES = (
+    events.Start,
+    events.Stop,
+    events.PeerDown,
+    events.PeerUp,
+    events.Voted,
+    events.Follow,
+    events.Fault,
+    events.Heal,
+)
+# Two events are similar if they agree in those of these fields that they have.
+_KEY_FIELDS = (
+    "round",
+    "turn",
+    "pre",
+    "peer",
+    "leader",
+    "candidate",
+    "reason",
+    "last",
+    "recovering",
+    "fault",
+    "error",
+    "to",
+    "ok",
+)
+_NEUTRAL_TYPES = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
 
 
-# `e` is the event, `s` the ending of a verb in the singular, and `because` the event's reason, if it has one.
+# Why a follower votes no, by the `reason` in its log.
+REJECTION_REASONS = {
+    "unsorted": "the messages are not sorted",
+    "session": "messages are out of sequence",
+    "offset": "the round starts at the wrong byte",
+    "parent": "the round does not continue its log",
+    "members": "the change of members is not allowed",
+}
+
+# In these templates, `e` is the event, `s` is "s" for one node and empty for several, and `because` is ": <reason>" or empty.
 _PHRASES: dict[type[Event], str] = {
-    events.Start: "starts, rounds up to {e.last} in its journal",
+    events.Start: "starts with rounds up to {e.last} in its journal",
     events.Stop: "stop{s}{because}",
     events.PeerUp: "connected to node {e.peer}",
     events.PeerDown: "lost node {e.peer}{because}",
     events.Voted: "vote{s} for node {e.candidate}",
     events.Follow: "follow{s} node {e.leader}",
     events.StepDown: "steps down{because}",
-    events.State: "is now {e.role}, with rounds up to {e.last}",
+    events.State: "is now {e.role}; its log ends with round {e.last}",
     events.Restored: "recovered its journal up to round {e.last}",
     events.Refused: "rejected input on its {e.port} port{because}",
     events.Fault: "{e.detail}",
@@ -54,125 +86,168 @@ _PHRASES: dict[type[Event], str] = {
 }
 
 
-def phrase(event: Event, *, many: bool = False) -> str:
-    """What happened, without node, time and round. `many` selects the plural."""
-    s = "" if many else "s"
+def phrase(event: Event, *, several_nodes: bool = False) -> str:
+    """Describe what happened, without node, time and round. `several_nodes` selects the plural."""
+    s = "" if several_nodes else "s"
+    if isinstance(event, events.Start) and event.last == 0:
+        return "starts with an empty journal"
     if template := _PHRASES.get(type(event)):
-        return template.format(e=event, s=s, because=_because(getattr(event, "reason", "")))
+        return template.format(e=event, s=s, because=_reason_suffix(getattr(event, "reason", "")))
     match event:
+        case events.Election(pre=True):
+            return f"start{s} a pre-vote"
         case events.Election():
-            return f"start{s} {'a pre-vote' if event.pre else 'an election'}"
+            return f"start{s} an election"
         case events.Leader():
-            return f"leads, with the votes of {_names(event.votes)}"
+            voters = f" by {nodes_text(event.votes)}" if event.votes else ""
+            return f"is elected leader{voters}"
         case events.Damage():
             return f"found damage in {damaged_part(event.part, event.start, event.end)}"
         case events.Repaired():
             return f"repaired {damaged_part(event.part, event.start, event.end)}"
         case events.NoQuorum():
-            return f"no majority: rejected {plural(event.waiting, 'waiting message')}"
+            return f"has no majority and rejected {plural(event.waiting, 'waiting message')}"
         case events.Dropped():
             return f"could not write {plural(event.count, 'event')} to the vote log"
         case events.Thinned():
-            return f"{plural(event.count, 'older event')} of it were removed from the vote log, which had become too long"
+            return f"had {plural(event.count, 'older event')} removed from its vote log, which had grown too long"
         case events.Members():
-            behind = f"; {nodes_text(event.learners)} will vote after catching up" if event.learners else ""
-            return f"proposes a new list of members: {list_text(event.voters)}{behind}"
+            text = f"proposes a new list of members: {list_text(event.voters)}"
+            if event.learners:
+                text += f"; {nodes_text(event.learners)} will vote after catching up"
+            return text
         case events.Handover(ok=True):
             return f"hands leadership over to node {event.to}"
         case events.Handover():
-            return f"goes on leading, since node {event.to} did not take over"
-    return _about_round(event)
+            return f"remains leader because node {event.to} did not take over"
+    return _describe_round_event(event)
 
 
-def _about_round(event: Event) -> str:
+def describe_rejection(reason: str) -> str:
+    """Explain the `reason` of a vote against a round. A reason that is not known here is returned as it is."""
+    explanation = REJECTION_REASONS.get(reason)
+    return f"{explanation} ({reason})" if explanation else reason
+
+
+def _describe_round_event(event: Event) -> str:
     match event:
         case events.Ballot():
-            of = ", ".join(f"{gathered.many} of node {node}" for node, gathered in event.messages.items())
-            return f"proposes {plural(event.count, 'message')}" + (f" ({of})" if of else "")
+            text = f"proposes {plural(event.count, 'message')}"
+            shares = ", ".join(f"{share.many} from node {node}" for node, share in event.messages.items())
+            return f"{text} ({shares})" if shares else text
         case events.Vote(ok=False):
-            return f"votes no: {event.reason}"
+            return f"votes no: {describe_rejection(event.reason)}"
         case events.Vote():
-            many = f" on rounds {event.first} to {event.round}" if event.first != event.round else ""
-            return f"votes yes{many} (journal {duration(event.persist_us)})"
+            text = "votes yes"
+            if event.first != event.round:
+                text += f" on rounds {event.first} to {event.round}"
+            if event.persist_us is not None:
+                text += f" (journal write took {duration(event.persist_us)})"
+            return text
         case events.Decided():
-            return f"decided by {_names(event.votes)} after {duration(event.quorum_us)}"
+            return f"decided by {nodes_text(sorted(event.votes))} after {duration(event.quorum_us)}"
         case events.Grant():
-            more = " …" if len(event.turns) > MOST_WRITERS or event.more else ""
-            anew = f" again ({event.reason})" if event.reason else ""
-            stands = f"; writes for {_names(event.absent)}" if event.absent else ""
-            order = " → ".join(str(turn.owner) for turn in event.turns[:MOST_WRITERS])
-            return f"grants turn {event.turn}{anew}: {order}{more}{stands}"
+            return _describe_grant(event)
         case events.Turn():
-            anew = f" (attempt {event.attempt})" if event.attempt else ""
-            turns = f"turn{'' if len(event.turns) == 1 else 's'} {_names(event.numbers)}"
-            return f"wrote {turns} up to byte {event.position:,}{anew}"
+            attempt = f" (attempt {event.attempt})" if event.attempt else ""
+            noun = "turn" if len(event.turns) == 1 else "turns"
+            numbers = ", ".join(map(str, event.numbers))
+            return f"wrote {noun} {numbers} up to byte {event.position:,}{attempt}"
         case events.Written():
             return f"fully written, up to byte {event.position:,}, after {duration(event.took_us)}"
         case events.Timeout():
-            return f"turn {event.turn} stalled: nothing from node {event.writer} for {duration(event.waited_us)}"
+            return f"turn {event.turn} stalled: no answer from node {event.writer} for {duration(event.waited_us)}"
     raise TypeError(f"{event.kind} has no wording")
 
 
+def _describe_grant(grant: events.Grant) -> str:
+    """Return a phrase such as "grants permission to write to node 2, then node 4"."""
+    text = "grants permission to write"
+    if grant.reason:
+        text += f" again ({grant.reason})"
+    writers = _name_writers(grant)
+    if writers:
+        text += f" to {', then '.join(writers[:MAX_NAMED_WRITERS])}"
+    if len(writers) > MAX_NAMED_WRITERS or grant.more:
+        text += " …"
+    if grant.turn:
+        text += f", starting with turn {grant.turn}"
+    if absent_owners := _absent_owners(grant):
+        text += f"; writes in place of {nodes_text(absent_owners)}"
+    return text
+
+
+def _name_writers(grant: events.Grant) -> list[str]:
+    """Return the writers of a grant in order, naming a node only once for consecutive turns."""
+    return ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
+
+
+def _absent_owners(grant: events.Grant) -> list[int]:
+    """Return the other nodes whose turns the leader writes."""
+    return sorted({turn.owner for turn in grant.turns if turn.owner in grant.absent and turn.owner != grant.node})
+
+
 def faults_phrase(faults: Sequence[events.Fault]) -> tuple[str, str]:
-    """The name and the description of simultaneous faults of one kind at a node. Cuts may amount to a partition."""
+    """Return the name and the description of simultaneous faults of one kind at a node. Cuts may amount to a partition."""
     rules = merge_cuts([fault.detail for fault in faults])
     return rules[0].kind, "; ".join(dict.fromkeys(map(str, rules)))
 
 
 def past(event: Event) -> str | None:
-    """What happened, in the past tense; None if it does not explain a delay."""
-    who = f"node {event.node}"
+    """Describe an event in the past tense. Return None for an event that cannot explain a delay."""
+    subject = f"node {event.node}"
     match event:
         case events.Leader():
-            return f"{who} was elected leader of term {event.term}"
+            return f"{subject} was elected leader of term {event.term}"
         case events.Election(pre=False):
-            return f"{who} started an election in term {event.term}"
+            return f"{subject} started an election in term {event.term}"
         case events.StepDown():
-            return f"{who} stepped down{_because(event.reason)}"
+            return f"{subject} stepped down{_reason_suffix(event.reason)}"
         case events.PeerDown():
-            return f"{who} lost node {event.peer}"
+            return f"{subject} lost node {event.peer}"
         case events.Fault():
-            return f"{event.detail}, a fault at {who}"
+            return f"a fault was injected at {subject}: {event.detail}"
         case events.Heal():
-            return f"{event.fault} healed at {who}"
+            return f"{event.fault} healed at {subject}"
         case events.Start():
-            return f"{who} started"
+            return f"{subject} started"
         case events.Stop():
-            return f"{who} stopped"
+            return f"{subject} stopped"
         case events.NoQuorum():
-            return f"{who} had no majority and rejected {plural(event.waiting, 'waiting message')}"
+            return f"{subject} had no majority and rejected {plural(event.waiting, 'waiting message')}"
         case events.Decided():
-            return f"{who} had the votes of {len(event.votes)} nodes: round {event.round} was decided"
+            return f"{subject} had the votes of {len(event.votes)} nodes: round {event.round} was decided"
         case events.Grant():
-            return _granted(event)
+            return _describe_past_grant(event)
         case events.Written():
-            return f"{who} learned that round {event.round} was fully written"
+            return f"{subject} learned that round {event.round} was fully written"
     return None
 
 
-def _granted(grant: events.Grant) -> str:
-    anew = f" again ({grant.reason or 'nobody wrote'})" if grant.attempt or grant.reason else ""
-    others = " and the following ones" if len(grant.turns) > 1 else ""
-    ways = ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
-    stands = sorted({turn.owner for turn in grant.turns if turn.owner in grant.absent and turn.owner != grant.node})
-    place = f", in place of {list_text(stands)}" if stands else ""
-    order = " then ".join(ways[:8]) + (" …" if len(ways) > 8 else "")
-    return f"node {grant.node} granted turn {grant.turn}{others}{anew} to {order}{place}"
+def _describe_past_grant(grant: events.Grant) -> str:
+    text = f"node {grant.node} granted turn {grant.turn}"
+    if len(grant.turns) > 1:
+        text += " and the following ones"
+    if grant.attempt or grant.reason:
+        text += f" again ({grant.reason or 'nobody wrote'})"
+    writers = _name_writers(grant)
+    text += f" to {' then '.join(writers[:MAX_NAMED_WRITERS])}"
+    if len(writers) > MAX_NAMED_WRITERS:
+        text += " …"
+    if absent_owners := _absent_owners(grant):
+        text += f", in place of {nodes_text(absent_owners)}"
+    return text
 
 
-def _because(reason: str) -> str:
+def _reason_suffix(reason: str) -> str:
     return f": {reason}" if reason else ""
 
 
-def _names(nodes: Iterable[int]) -> str:
-    return ", ".join(map(str, nodes))
-
-
-# --- what several nodes logged alike ---
+# --- groups of similar events ---
 
 
 class Folded(NamedTuple):
-    """A happening that several nodes, or one node several times, logged alike."""
+    """Similar cluster events that several nodes logged, or one node several times. One of them represents the group."""
 
     happening: Happening
     nodes: tuple[int, ...]
@@ -180,31 +255,34 @@ class Folded(NamedTuple):
 
 
 def likeness(item: Happening) -> tuple[Any, ...]:
-    """A key that is equal for happenings that differ in their node only."""
+    """Return a key that is equal for events that differ in their node only."""
     rule = replace(item.detail, left_ms=None, number=None) if isinstance(item, events.Fault) else None
-    return (item.kind, item.term, rule, *(getattr(item, name, None) for name in ALIKE))
+    return (item.kind, item.term, rule, *(getattr(item, name, None) for name in _KEY_FIELDS))
 
 
 def fold(items: Iterable[Happening]) -> list[Folded]:
-    """Combine happenings that are alike."""
-    alike: dict[tuple[Any, ...], list[Happening]] = {}
-    for item in _with_partitions(list(items)):
-        alike.setdefault((*likeness(item), -1 if isinstance(item, SHARED) else item.node), []).append(item)
-    out = []
-    for same in alike.values():
-        nodes = [item.node for item in same]
-        times = max(nodes.count(node) for node in set(nodes))
-        out.append(Folded(same[-1 if isinstance(same[0], events.Refused) else 0], tuple(sorted(set(nodes))), times))
-    return out
+    """Group similar events, in the order of their first occurrence."""
+    similar_by_key: dict[tuple[Any, ...], list[Happening]] = {}
+    for item in _merge_cut_events(list(items)):
+        node_key = -1 if isinstance(item, _COMBINED_TYPES) else item.node
+        similar_by_key.setdefault((*likeness(item), node_key), []).append(item)
+    groups = []
+    for similar in similar_by_key.values():
+        nodes = [item.node for item in similar]
+        most_per_node = max(nodes.count(node) for node in set(nodes))
+        # A `refused` event has a running total, so the last one is shown.
+        shown = similar[-1] if isinstance(similar[0], events.Refused) else similar[0]
+        groups.append(Folded(shown, tuple(sorted(set(nodes))), most_per_node))
+    return groups
 
 
-def _with_partitions(items: Sequence[Happening]) -> Iterator[Happening]:
+def _merge_cut_events(items: Sequence[Happening]) -> Iterator[Happening]:
     """Replace cuts by the partition that they amount to."""
     cuts: dict[int, list[events.Fault]] = {}
     for item in items:
         if isinstance(item, events.Fault) and item.fault == "cut":
             cuts.setdefault(item.node, []).append(item)
-    rules = {node: merge_cuts([cut.detail for cut in of_node])[0] for node, of_node in cuts.items()}
+    rules = {node: merge_cuts([cut.detail for cut in node_cuts])[0] for node, node_cuts in cuts.items()}
     for item in items:
         if not isinstance(item, events.Fault) or item.fault != "cut" or not rules[item.node].groups:
             yield item
@@ -212,43 +290,50 @@ def _with_partitions(items: Sequence[Happening]) -> Iterator[Happening]:
             yield msgspec.structs.replace(item, fault="partition", detail=rules[item.node])
 
 
-def sentence(folded: Folded) -> str:
-    """A sentence about what happened."""
-    text = _sentence(folded, folded.happening)
-    return f"{text} ({folded.times} times)" if folded.times > 1 and not isinstance(folded.happening, events.Heal) else text
+def sentence(group: Folded) -> str:
+    """Return a sentence about a group of similar events."""
+    text = _build_sentence(group.happening, group.nodes)
+    if group.times > 1 and not isinstance(group.happening, events.Heal):
+        return f"{text} ({group.times} times)"
+    return text
 
 
-def _sentence(folded: Folded, item: Happening) -> str:
-    who, many = nodes_text(folded.nodes), len(folded.nodes) > 1
-    match item:
+def _build_sentence(event: Happening, nodes: Sequence[int]) -> str:
+    subject = nodes_text(nodes)
+    is_plural = len(nodes) > 1
+    match event:
         case events.Start(recovering=True):
-            return f"{who} started with its journal damaged after round {item.last:,}"
+            return f"{subject} started with its journal damaged after round {event.last:,}"
+        case events.Start(last=0):
+            return f"{subject} started with an empty journal"
+        case events.Start() if is_plural:
+            return f"{subject} started with rounds up to {event.last:,} in their journals"
         case events.Start():
-            return f"{who} started with {f'rounds up to {item.last:,}' if item.last else 'an empty journal'}"
+            return f"{subject} started with rounds up to {event.last:,} in its journal"
         case events.PeerUp():
-            return f"{who} {'are' if many else 'is'} {phrase(item)}"
+            return f"{subject} {'are' if is_plural else 'is'} {phrase(event)}"
         case events.Leader():
-            of = f" with the votes of {list_text(item.votes)}" if item.votes else ""
-            after = f" after {duration(item.took_us)}" if item.took_us is not None else ""
-            return f"{who} leads term {item.term}{of}{after}"
+            voters = f" with the votes of {list_text(event.votes)}" if event.votes else ""
+            after = f" after {duration(event.took_us)}" if event.took_us is not None else ""
+            return f"{subject} leads term {event.term}{voters}{after}"
         case events.Timeout():
-            waited = duration(item.waited_us)
-            return f"turn {item.turn} of round {item.round} stalled: nothing from node {item.writer} for {waited}"
+            waited = duration(event.waited_us)
+            return f"turn {event.turn} of round {event.round} stalled: no answer from node {event.writer} for {waited}"
         case events.Repair(changed=0):
-            return f"{who} found the file correct up to byte {item.end:,}"
+            return f"{subject} found the file correct up to byte {event.end:,}"
         case events.Repair():
-            return f"{who} repaired {item.changed:,} bytes of the file, now correct up to byte {item.end:,}"
-        case events.NoQuorum():
-            return f"{who} has no majority and rejected {plural(item.waiting, 'waiting message')}"
+            return f"{subject} repaired {event.changed:,} bytes of the file, now correct up to byte {event.end:,}"
         case events.Refused():
-            return f"{who} {phrase(item)} ({item.count} so far)"
-        case events.Fault() | events.Heal():
-            return f"{who}: fault {phrase(item)}"
-    return f"{who} {phrase(item, many=many)}"
+            return f"{subject} {phrase(event)} ({event.count} so far)"
+        case events.Fault():
+            return f"{subject}: fault injected: {event.detail}"
+        case events.Heal():
+            return f"{subject}: fault healed: {event.fault}"
+    return f"{subject} {phrase(event, several_nodes=is_plural)}"
 
 
 def mood(item: Happening) -> str:
-    """Whether it is `good` news, `bad` news or just an `event`."""
+    """Classify an event as "good", "bad" or neutral ("event"). Displays use this as the name of a style."""
     if isinstance(item, events.Leader | events.PeerUp | events.Restored | events.Repaired | events.Heal):
         return "good"
-    return "event" if item.is_minor or isinstance(item, _NEUTRAL) else "bad"
+    return "event" if item.is_minor or isinstance(item, _NEUTRAL_TYPES) else "bad"

@@ -94,7 +94,7 @@ def test_a_click_on_a_line_explains_it(open_page, made):
     detail = page.locator("#detail").inner_text()
     assert "It is in round 3, line " in detail
     assert "node 0 decided by" in detail
-    assert "node 2 votes no: session" in detail
+    assert "node 2 votes no: messages are out of sequence (session)" in detail
 
 
 def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):

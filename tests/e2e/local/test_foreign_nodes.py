@@ -66,7 +66,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     run("kill", "2")
     run("fault", "delay", "0", "1ms")
     assert "faults: delay" in run("status").stdout
-    assert "links | node 0: fault delay from 0 to" in run("tail", "--no-follow").stdout
+    assert "links | node 0: fault injected: delay from 0 to" in run("tail", "--no-follow").stdout
     assert "node 0 delay from 0 to" in run("timeline").stdout
     run("up")
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
@@ -74,7 +74,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     assert "print no vote-log events" in checked
     assert "passes 8 of 11 rules" in checked
     run("down")
-    assert "node 0: fault delay from 0 to" in run("tail", "--run", "latest").stdout
+    assert "node 0: fault injected: delay from 0 to" in run("tail", "--run", "latest").stdout
     assert "was not written by this cluster" in run("up", code=1).stderr  # these nodes have kept nothing to go on with
     run("up", "--fresh")
 

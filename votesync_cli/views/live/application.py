@@ -28,9 +28,9 @@ class Application(App[signal.Signals]):
         self.theme = "ansi-dark"
 
     def on_mount(self) -> None:
-        """Handle signals."""
+        """Install handlers that end the app on a signal."""
         loop = asyncio.get_running_loop()
-        with contextlib.suppress(NotImplementedError):  # on Windows, where a console that is closed ends its programs
+        with contextlib.suppress(NotImplementedError):  # Windows has no such handlers; closing a console ends its programs
             for number in platform.ENDINGS:
                 loop.add_signal_handler(number, self.exit, number)
 
@@ -43,16 +43,16 @@ class Application(App[signal.Signals]):
         self._close_messages_no_wait()
 
 
-def run_app(make: Callable[[], Application], look: Common) -> None:
+def run_app(create_app: Callable[[], Application], options: Common) -> None:
     """Run an app. If a signal ended it, the signal then takes its usual effect.
 
     Raises: any exception in the app.
     """
-    if look.color:
+    if options.color:
         os.environ.pop("NO_COLOR", None)  # Textual would respect an empty one
     else:
         os.environ["NO_COLOR"] = "1"
-    app = make()
+    app = create_app()
     ended_by = app.run()
     if (error := app._exception) is not None:
         raise error.error if isinstance(error, WorkerFailed) else error

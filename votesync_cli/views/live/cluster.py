@@ -1,6 +1,6 @@
 """`votesync top` on a terminal: the state of the cluster, and keys that act on it.
 
-The app draws boards and runs verbs. It knows nothing of engines and logs. Everything slow runs in threads.
+The app draws snapshots and runs commands. It knows nothing of engines and logs. Everything slow runs in threads.
 """
 
 from __future__ import annotations
@@ -32,16 +32,10 @@ from votesync_cli.views.timeline import DiagramRow
 from votesync_cli.votes.rounds import RoundView
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
-NODES = {"node": 5, "role": 12, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
-NUMBERS = frozenset({"term", "round", "written", "lag"})
-WORDS = re.compile(
-    "|".join(
-        rf"(?P<{style}>(?<!\S)(?:{'|'.join(word for word in STYLE_OF if STYLE_OF[word] == style)})(?!\S))"
-        for style in ("good", "bad")
-    )
-)
-DRAWN = 20  # rounds of the timeline
-KEYS = (
+NODE_COLUMNS = {"node": 5, "role": 12, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
+NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
+TIMELINE_ROUNDS = 20
+NAVIGATION_KEYS = (
     ("tab", "Switch between nodes, rounds and events"),
     ("↑ ↓ j k", "Move the cursor"),
     ("space", "Select a node, or deselect it. Without a selection, keys act on the node under the cursor"),
@@ -50,18 +44,27 @@ KEYS = (
 )
 
 
-def _placed(column: str, text: str) -> str:
-    """A cell of the table of nodes, with numbers aligned right."""
-    room = NODES[column] - 1
-    shown = text if len(text) <= room else f"{text[: room - 1]}…"
-    return f"{shown:>{room}} " if column in NUMBERS else f"{shown:<{room}} "
+def _style_pattern(style: str) -> str:
+    """Return a regular expression, in a group named `style`, for the whole words that have this style."""
+    words = "|".join(word for word, word_style in STYLE_OF.items() if word_style == style)
+    return rf"(?P<{style}>(?<!\S)(?:{words})(?!\S))"
+
+
+STATUS_WORD_PATTERN = re.compile(f"{_style_pattern('good')}|{_style_pattern('bad')}")
+
+
+def _format_cell(column: str, text: str) -> str:
+    """Return a cell of the table of nodes, with numbers aligned right."""
+    width = NODE_COLUMNS[column] - 1
+    shown = text if len(text) <= width else f"{text[: width - 1]}…"
+    return f"{shown:>{width}} " if column in NUMBER_COLUMNS else f"{shown:<{width}} "
 
 
 class Nodes(Listing):
-    """The table of nodes. Verbs act on the selected nodes, or on the one under the cursor."""
+    """The table of nodes. Commands act on the selected nodes, or on the one under the cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("space", "mark", "Mark")]
-    marks = WORDS
+    marks = STATUS_WORD_PATTERN
 
     def __init__(self) -> None:
         super().__init__()
@@ -70,21 +73,25 @@ class Nodes(Listing):
 
     @property
     def targets(self) -> list[int]:
-        """The nodes that verbs act on."""
-        return sorted(self.marked) or ([self.board.nodes[self.cursor].node] if self.board is not None else [])
+        """The nodes that commands act on."""
+        if self.marked:
+            return sorted(self.marked)
+        if self.board is None:
+            return []
+        return [self.board.nodes[self.cursor].node]
 
-    def draw(self, board: Board) -> None:
+    def draw(self, snapshot: Board) -> None:
         """Show the nodes."""
-        self.board = board
-        names = list(NODES)
-        while sum(NODES[name] for name in names) > self.size.width and len(names) > 3:
+        self.board = snapshot
+        names = list(NODE_COLUMNS)
+        while sum(NODE_COLUMNS[name] for name in names) > self.size.width and len(names) > 3:
             names.pop()
         lines = []
-        for node in board.nodes:
-            cells = top.cells(board, node)
+        for node in snapshot.nodes:
+            cells = top.cells(snapshot, node)
             cells["node"] = f"{'●' if node.node in self.marked else ' '}{node.node}"
-            lines.append("".join(_placed(name, cells[name]) for name in names))
-        self.fill(["".join(_placed(name, name.upper()) for name in names)], lines)
+            lines.append("".join(_format_cell(name, cells[name]) for name in names))
+        self.fill(["".join(_format_cell(name, name.upper()) for name in names)], lines)
 
     def action_mark(self) -> None:
         """Select the node under the cursor, or deselect it."""
@@ -102,16 +109,16 @@ class Rounds(Listing):
         self._lines: dict[int, str] = {}  # by the identity of a view
         self.views: Sequence[RoundView] = ()
 
-    def draw(self, board: Board) -> None:
+    def draw(self, snapshot: Board) -> None:
         """Show the rounds."""
         width = self.size.width - 2  # for the scrollbar
         if self._table.width != width:
-            self._table = RoundTable([node.node for node in board.nodes], width)
+            self._table = RoundTable([node.node for node in snapshot.nodes], width)
             self._lines.clear()
         elif self.cursor < len(self.views) - 1:
             return
-        self._lines = {id(view): self._lines.get(id(view)) or self._table.row(view)[0][0] for view in board.rounds}
-        self.views = board.rounds
+        self._lines = {id(view): self._lines.get(id(view)) or self._table.row(view)[0][0] for view in snapshot.rounds}
+        self.views = snapshot.rounds
         self.fill([line[:width] for line in self._table.header()], list(self._lines.values()))
         self.action_scroll_end()
 
@@ -153,7 +160,7 @@ class TopApp(Application):
         self.board: Board | None = None
 
     def compose(self) -> ComposeResult:
-        """Summary, nodes, problems, rounds, events, keys."""
+        """Yield the summary, the nodes, the problems, the rounds, the events and the key bar."""
         yield Static("Asking the nodes…", id="headline", markup=False)
         yield Nodes()
         yield Static(id="troubles", markup=False)
@@ -162,7 +169,7 @@ class TopApp(Application):
         yield Keys(self.BINDINGS, "app")
 
     def on_mount(self) -> None:
-        """Start to follow the cluster, and to show what verbs print."""
+        """Start to follow the cluster, and to show what commands print."""
         super().on_mount()
         self.begin_capture_print(self)
         self._follow()
@@ -172,27 +179,28 @@ class TopApp(Application):
     @work(thread=True)
     def _follow(self) -> None:
         worker = get_current_worker()
-        for board in self._cluster.boards(lambda: worker.is_cancelled):
-            self.call_later(self.show, board)
+        for snapshot in self._cluster.boards(lambda: worker.is_cancelled):
+            self.call_later(self.show, snapshot)
 
-    def show(self, board: Board) -> None:
+    def show(self, snapshot: Board) -> None:
         """Update the screen."""
         if len(self.query("#headline, Nodes, #troubles, Rounds, #events")) < 5:
             return  # the app is closing, and some of its parts are gone already
-        self.board = board
-        self._tell("#headline", top.board_headline(board))
-        self._tell("#troubles", top.troubles(board))
-        self.query_one(Nodes).draw(board)
-        self.query_one(Rounds).draw(board)
-        self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(board, None)])
+        self.board = snapshot
+        self._set_text("#headline", top.board_headline(snapshot))
+        self._set_text("#troubles", top.troubles(snapshot))
+        self.query_one(Nodes).draw(snapshot)
+        self.query_one(Rounds).draw(snapshot)
+        self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(snapshot, None)])
 
-    def _tell(self, where: str, lines: Sequence[str]) -> None:
+    def _set_text(self, selector: str, lines: Sequence[str]) -> None:
         """Replace a text. The whole screen is laid out again only if its number of lines may have changed."""
-        shown, text = self.query_one(where, Static), "\n".join(lines)
-        if shown.content != text:
-            is_as_high = len(lines) == shown.size.height and max(map(len, lines)) <= shown.size.width
-            shown.update(text, layout=not is_as_high)
-        shown.display = bool(text)
+        widget = self.query_one(selector, Static)
+        text = "\n".join(lines)
+        if widget.content != text:
+            has_same_height = len(lines) == widget.size.height and max(map(len, lines)) <= widget.size.width
+            widget.update(text, layout=not has_same_height)
+        widget.display = bool(text)
 
     def on_resize(self) -> None:
         """Fit the tables to the new width."""
@@ -202,17 +210,17 @@ class TopApp(Application):
     # --- keys ---
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool:
-        """Keys act on nodes only while the table of nodes is visible."""
+        """Allow the keys that act on nodes only while the table of nodes is visible."""
         return len(self.screen_stack) == 1 or action not in {"act", "timeline", "help"}
 
-    def action_act(self, verb: str) -> None:
-        """Run a verb on the selected nodes."""
-        self._act(verb, self.query_one(Nodes).targets)
+    def action_act(self, command: str) -> None:
+        """Run a command on the selected nodes."""
+        self._act(command, self.query_one(Nodes).targets)
 
     @work(thread=True)
-    def _act(self, verb: str, nodes: Sequence[int]) -> None:
+    def _act(self, command: str, nodes: Sequence[int]) -> None:
         try:
-            for result in self._cluster.act(verb, nodes):
+            for result in self._cluster.act(command, nodes):
                 self.say("\n".join(page.words(result.page)))
         except VotesyncError as error:
             self.say(f"{error.message}\n{error.hint}".strip(), severity="error")
@@ -222,7 +230,7 @@ class TopApp(Application):
         self.notify(text, severity=severity, markup=False)
 
     def on_print(self, event: events.Print) -> None:
-        """Show what a verb prints to stderr."""
+        """Show what a command prints to stderr."""
         if event.text.strip():
             self.say(event.text.strip(), severity="warning")
 
@@ -237,16 +245,17 @@ class TopApp(Application):
 
     def action_timeline(self) -> None:
         """Draw the latest rounds."""
-        if views := self.query_one(Rounds).views[-DRAWN:]:
+        if views := self.query_one(Rounds).views[-TIMELINE_ROUNDS:]:
             self.push_screen(Diagram(lambda: self._cluster.timeline(views[0])))
 
     def action_help(self) -> None:
         """List all keys."""
-        keys = [(key.key_display or key.key, key.tooltip) for key in self.BINDINGS if isinstance(key, Binding) and key.show]
-        self.push_screen(Reading(lambda: Answer([Table(("key", ""), (*KEYS, *keys))], ())))
+        shown = [binding for binding in self.BINDINGS if isinstance(binding, Binding) and binding.show]
+        keys = [(binding.key_display or binding.key, binding.tooltip) for binding in shown]
+        self.push_screen(Reading(lambda: Answer([Table(("key", ""), (*NAVIGATION_KEYS, *keys))], ())))
 
     def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
-        """The actions in the command palette."""
-        for key in self.BINDINGS:
-            if isinstance(key, Binding) and key.show:
-                yield SystemCommand(key.description, key.tooltip, partial(self.run_action, key.action))
+        """Return the actions in the command palette."""
+        for binding in self.BINDINGS:
+            if isinstance(binding, Binding) and binding.show:
+                yield SystemCommand(binding.description, binding.tooltip, partial(self.run_action, binding.action))

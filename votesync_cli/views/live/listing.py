@@ -1,4 +1,4 @@
-"""A list of whole lines with a cursor that draws only what has changed: Textual's own table takes three times as long."""
+"""A list of lines with a cursor. It redraws only the lines that change: Textual's own table takes three times as long."""
 
 from __future__ import annotations
 
@@ -37,43 +37,46 @@ class Listing(Lines):
         self.cursor = 0
 
     def fill(self, header: Sequence[str], lines: Sequence[str]) -> None:
-        """Replace the header and the lines, and keep the cursor's place."""
-        before = self._visible()
-        self.header, self.rows = header, [DiagramRow(line) for line in lines]
+        """Replace the header and the lines, and keep the cursor on its line number."""
+        before = self._visible_lines()
+        self.header = header
+        self.rows = [DiagramRow(line) for line in lines]
         self.virtual_size = Size(0, len(header) + len(lines))
         self.move_cursor(self.cursor)
-        for y, (old, new) in enumerate(zip(before, self._visible(), strict=True)):
+        for y, (old, new) in enumerate(zip(before, self._visible_lines(), strict=True)):
             if old != new:
                 self.refresh(Region(0, y, self.size.width, 1))
 
     def move_cursor(self, row: int) -> None:
         """Move the cursor to this line, or to the nearest one, and scroll there."""
-        before, self.cursor = self.cursor, max(0, min(row, len(self.rows) - 1))
+        before = self.cursor
+        self.cursor = max(0, min(row, len(self.rows) - 1))
         if self.cursor != before:
             self._redraw(before)
             self._redraw(self.cursor)
-        top = max(min(self.scroll_offset.y, self.cursor), self.cursor - self._room + 1)
-        if top != self.scroll_offset.y and self._room > 0:
+        top = max(min(self.scroll_offset.y, self.cursor), self.cursor - self._page_height + 1)
+        if top != self.scroll_offset.y and self._page_height > 0:
             self.scroll_to(y=top, animate=False, force=True)  # also before the scrollbar appears
 
     def render_line(self, y: int) -> Strip:
         """Render one line of the screen."""
         if y < len(self.header):
             return self.fitted(Text(self.header[y], no_wrap=True), "bold")
-        place = self.scroll_offset.y + y - len(self.header)
-        if place >= len(self.rows):
+        index = self.scroll_offset.y + y - len(self.header)
+        if index >= len(self.rows):
             return self.fitted(Text())
-        cursor = "reverse" if self.has_focus else "bold"
-        return self.fitted(coloured(self.rows[place].line, self.marks), cursor if place == self.cursor else "")
+        cursor_style = "reverse" if self.has_focus else "bold"
+        return self.fitted(coloured(self.rows[index].line, self.marks), cursor_style if index == self.cursor else "")
 
     @property
-    def _room(self) -> int:
+    def _page_height(self) -> int:
         """How many lines are visible below the header."""
         return self.scrollable_content_region.height - len(self.header)
 
-    def _visible(self) -> list[str]:
-        """The lines of the screen."""
-        top, height = self.scroll_offset.y, self.size.height
+    def _visible_lines(self) -> list[str]:
+        """Return the lines of the screen."""
+        top = self.scroll_offset.y
+        height = self.size.height
         shown = [*self.header, *(row.line for row in self.rows[top : top + height])][:height]
         return shown + [""] * (height - len(shown))
 
@@ -92,12 +95,12 @@ class Listing(Lines):
         self.move_cursor(self.cursor + 1)
 
     def action_page_up(self) -> None:
-        """Move up by what is visible."""
-        self.move_cursor(self.cursor - self._room)
+        """Move up by one page."""
+        self.move_cursor(self.cursor - self._page_height)
 
     def action_page_down(self) -> None:
-        """Move down by what is visible."""
-        self.move_cursor(self.cursor + self._room)
+        """Move down by one page."""
+        self.move_cursor(self.cursor + self._page_height)
 
     def action_scroll_home(self) -> None:
         """Move to the first line."""
@@ -108,12 +111,12 @@ class Listing(Lines):
         self.move_cursor(len(self.rows) - 1)
 
     def action_choose(self) -> None:
-        """Say that the line under the cursor was chosen."""
+        """Post a `Chosen` message for the line under the cursor."""
         if self.rows:
             self.post_message(self.Chosen(self))
 
     def on_click(self, event: events.Click) -> None:
-        """Move the cursor to a line, or choose the line that it is on."""
+        """Move the cursor to the clicked line. If it is already there, choose the line."""
         row = self.scroll_offset.y + event.y - len(self.header)
         if event.y < len(self.header) or row >= len(self.rows):
             return
@@ -126,5 +129,5 @@ class Listing(Lines):
         self._redraw(self.cursor)
 
     def on_blur(self) -> None:
-        """Show that the cursor is elsewhere."""
+        """Redraw the cursor as inactive."""
         self._redraw(self.cursor)

@@ -29,34 +29,33 @@ from votesync_cli.views.terminal import MARKS, STYLES, verbatim_console
 from votesync_cli.views.timeline import DiagramRow, TextDiagram
 
 
-def coloured(line: str, marks: re.Pattern[str] = MARKS) -> Text:
-    """A line with its marks in the style that their group names."""
+def coloured(line: str, pattern: re.Pattern[str] = MARKS) -> Text:
+    """Return a line in which each match of `pattern` has the style that its group is named after."""
     text = Text.from_ansi(line, no_wrap=True) if "\x1b" in line else Text(line, no_wrap=True)
-    for mark in marks.finditer(text.plain):
-        text.stylize(STYLES[str(mark.lastgroup)], *mark.span())
+    for match in pattern.finditer(text.plain):
+        text.stylize(STYLES[str(match.lastgroup)], *match.span())
     return text
 
 
 def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]:
-    """Lay out a result on `width` columns: a fixed head, and the lines that scroll."""
+    """Lay out a result on `width` columns: return the fixed header, and the lines that scroll."""
     if isinstance(result, Timeline):
         drawing = TextDiagram(result, width)
         return drawing.head, list(drawing.rows())
-    paper = verbatim_console(file=io.StringIO(), width=width, force_terminal=True, color_system="standard")
-    return [], [DiagramRow(line) for line in page.page_lines(result.page, paper)]
+    output = verbatim_console(file=io.StringIO(), width=width, force_terminal=True, color_system="standard")
+    return [], [DiagramRow(line) for line in page.page_lines(result.page, output)]
 
 
 class Keys(Static):
     """The keys of a screen, on as many lines as necessary. They can be clicked."""
 
-    def __init__(self, bindings: Iterable[BindingType], where: str) -> None:
-        shown = [binding for binding in bindings if isinstance(binding, Binding) and binding.show]
-        parts = (
-            Content.assemble((key.key_display or key.key, "reverse"), key.description.replace(" ", "-")).stylize(
-                Style.from_meta({"@click": f"{where}.{key.action}"})
-            )
-            for key in shown
-        )
+    def __init__(self, bindings: Iterable[BindingType], namespace: str) -> None:
+        parts = []
+        for binding in bindings:
+            if isinstance(binding, Binding) and binding.show:
+                key = binding.key_display or binding.key
+                label = Content.assemble((key, "reverse"), binding.description.replace(" ", "-"))
+                parts.append(label.stylize(Style.from_meta({"@click": f"{namespace}.{binding.action}"})))
         super().__init__(Content(" ").join(parts))
 
 
@@ -89,20 +88,19 @@ class Lines(ScrollView, can_focus=True):
 
     def render_line(self, y: int) -> Strip:
         """Render one line of the screen."""
-        place = self.scroll_offset.y + y
-        return self.fitted(coloured(self.rows[place].line) if place < len(self.rows) else Text())
+        index = self.scroll_offset.y + y
+        return self.fitted(coloured(self.rows[index].line) if index < len(self.rows) else Text())
 
     def render_lines(self, crop: Region) -> list[Strip]:
-        """Render a part of the screen. What its lines have in common is looked up once."""
+        """Render a part of the screen. The widget's style is looked up only once for all its lines."""
         self._style = self.rich_style
         return super().render_lines(crop)
 
     def fitted(self, text: Text, style: str = "") -> Strip:
-        """A line of the screen, in this style."""
-        whole = self._style + RichStyle.parse(style)
-        return (
-            Strip(text.render(self.app.console)).crop_extend(0, self.scrollable_content_region.width, whole).apply_style(whole)
-        )
+        """Crop or pad a line to the width of the widget, and apply a style to it."""
+        line_style = self._style + RichStyle.parse(style)
+        strip = Strip(text.render(self.app.console))
+        return strip.crop_extend(0, self.scrollable_content_region.width, line_style).apply_style(line_style)
 
 
 class Reading(Screen[None]):
@@ -118,7 +116,7 @@ class Reading(Screen[None]):
         self._log = log
 
     def compose(self) -> ComposeResult:
-        """Head, lines, keys."""
+        """Yield the header, the lines and the key bar."""
         yield Static("Reading the logs…", id="head", markup=False)
         yield Lines()
         yield Keys(self.BINDINGS, "screen")
@@ -149,11 +147,12 @@ class Reading(Screen[None]):
         """Lay the result out for the width of the screen."""
         if not self.query(Lines):
             return  # the screen is closing
-        lines, fixed = self.query_one(Lines), self.query_one("#head", Static)
+        lines = self.query_one(Lines)
+        header_widget = self.query_one("#head", Static)
         at_end = lines.scroll_offset.y >= lines.max_scroll_y
-        head, rows = drawn(self._result, self.size.width - 2)  # for the scrollbar
-        fixed.update("\n".join(head) or self._log)
-        fixed.display = bool(head or self._log)
+        header, rows = drawn(self._result, self.size.width - 2)  # for the scrollbar
+        header_widget.update("\n".join(header) or self._log)
+        header_widget.display = bool(header or self._log)
         lines.show(rows)
         if self._log and at_end:
             lines.scroll_end(animate=False)
@@ -169,29 +168,31 @@ class Diagram(Reading):
         Binding("v", "jump('violation')", "Violation"),
     ]
 
-    def action_jump(self, where: str) -> None:
+    def action_jump(self, destination: str) -> None:
         """Scroll to the next or previous round, or to the next violation."""
         lines = self.query_one(Lines)
-        top, rows = lines.scroll_offset.y, lines.rows
-        after, before = range(top + 1, len(rows)), range(top - 1, -1, -1)
-        match where:
+        top = lines.scroll_offset.y
+        rows = lines.rows
+        after = range(top + 1, len(rows))
+        before = range(top - 1, -1, -1)
+        match destination:
             case "next":
-                place = next((place for place in after if rows[place].begins), len(rows))
+                target = next((index for index in after if rows[index].begins), len(rows))
             case "previous":
-                place = next((place for place in before if rows[place].begins), 0)
+                target = next((index for index in before if rows[index].begins), 0)
             case _:
-                place = next((place for place in chain(after, range(top)) if rows[place].violated), top)
-        lines.scroll_to(y=place, animate=False)
+                target = next((index for index in chain(after, range(top)) if rows[index].violated), top)
+        lines.scroll_to(y=target, animate=False)
 
 
 class TimelineApp(Application):
     """The app behind `votesync timeline`."""
 
-    def __init__(self, picture: Timeline) -> None:
+    def __init__(self, timeline: Timeline) -> None:
         super().__init__()
-        self._picture = picture
+        self._timeline = timeline
 
     def on_mount(self) -> None:
         """Show the diagram, and end when it is closed."""
         super().on_mount()
-        self.push_screen(Diagram(lambda: self._picture), lambda _: self.exit())
+        self.push_screen(Diagram(lambda: self._timeline), lambda _: self.exit())
