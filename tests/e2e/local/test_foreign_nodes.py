@@ -58,7 +58,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     run = partial(votesync, running)
     assert "led by" not in run("up").stdout
     run("wait")
-    assert "let them answer `status`" in run("status").stdout
+    assert "implement `status`" in run("status").stdout
     assert "3 of 3 nodes healthy" in run("top", "--plain").stdout
     assert "do not say which of them is the leader" in run("kill", "leader", code=1).stderr
     assert "This is what they print" in run("tail", "--no-follow").stderr

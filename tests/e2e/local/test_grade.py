@@ -79,7 +79,7 @@ def test_an_exception_in_a_handler_is_shown_and_its_run_is_kept(tmp_path):
     shown = votesync(tmp_path, "grade", faulty("raises"), code=1).stdout
     assert '      sent | {"op":"append","session":"c0","seq":1,' in shown
     assert '    node 0 |     print(request["mesage"])\n' in shown
-    log = tmp_path / shown.partition("printed is in ")[2].partition(".\n")[0] / "cluster_sync_1.log"
+    log = tmp_path / shown.partition("full output is in ")[2].partition(".\n")[0] / "cluster_sync_1.log"
     assert "KeyError: 'mesage'" in log.read_text("utf-8")
     timeline, explain, _ = printed_commands(shown)
     for command in timeline, explain:
