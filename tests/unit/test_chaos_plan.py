@@ -127,7 +127,7 @@ def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
     near = time_line(entries, [100.0], margin=2.0).rows
     assert near[0] == ("0.000 s", "node 1", "event 98")
     assert [what for _, _, what in near] == [f"event {at}" for at in range(98, 103)]
-    whole = time_line(entries, [], most=10).rows
+    whole = time_line(entries, [], limit=10).rows
     assert len(whole) == 11
     assert whole[5] == ("…", "", "(190 more)")
     assert time_line([], []).rows == ()

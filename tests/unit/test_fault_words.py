@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import FaultError, FaultRequest, LinkFaults
+from node_runtime.net.faults import KINDS, FaultError, FaultRequest, LinkFaults
 from votesync_cli.chaos.fault_words import EXAMPLES, FAULT_KINDS, Injection, milliseconds, parse_fault
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
@@ -111,7 +111,7 @@ def test_amounts(text, requests):
         ("partition 0/9", "no node '9'"),
         ("cut", "one link"),
         ("cut 1:1", "no link to itself"),
-        ("cut 1-", "the shell took"),
+        ("cut 1-", "the shell treated"),
         ("cut 1:", "no node"),
         ("cut -1:2", "no node"),
         ("cut ²:1", "no node"),
@@ -119,9 +119,9 @@ def test_amounts(text, requests):
         ("delay 2", "duration"),
         ("delay 2 80", "duration"),
         ("delay 2 80ms 90ms", "duration"),
-        ("delay 2 1h", "0 to 60 s"),
-        ("delay 2 -5ms", "0 to 60 s"),
-        ("delay 2 5ms±2h", "0 to 60 s"),
+        ("delay 2 1h", "between 0 and 60 s"),
+        ("delay 2 -5ms", "between 0 and 60 s"),
+        ("delay 2 5ms±2h", "between 0 and 60 s"),
         ("drop 4 110%", "percentage"),
         ("drop 4 x%", "percentage"),
         ("drop 4 0%", "percentage"),
@@ -130,7 +130,7 @@ def test_amounts(text, requests):
         ("rate 2", "a rate such as 5mbit"),
         ("rate 2 5", "a rate such as 5mbit"),
         ("rate 2 1bit", "a rate such as 5mbit"),
-        ("rate 2 100Gbit", "10kbit to 10gbit"),
+        ("rate 2 100Gbit", "between 10kbit and 10gbit"),
         ("fsync 2", "up to 1 s"),
         ("fsync 2 5s", "up to 1 s"),
         ("eio", "takes nodes"),
@@ -203,3 +203,7 @@ def test_the_cuts_of_a_partition_are_listed_as_a_partition():
     assert row == ("partition", "0 / 1,2", "-", "-", "0,1,2", "never")
     one_way = fault_table([(0, rules[0]), (1, rules[0])])
     assert one_way.rows[0][:3] == ("cut", "0", "1,2")
+
+
+def test_the_command_line_knows_the_same_kinds_as_the_nodes():
+    assert set(FAULT_KINDS) == {"partition", *KINDS}

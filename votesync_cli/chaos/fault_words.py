@@ -1,6 +1,6 @@
 """Translates the arguments of `votesync fault` into requests to the nodes' admin sockets. Pure.
 
-Every node gets all requests and applies what concerns it: a delay where messages are sent, a cut at both ends.
+Every node gets all requests and applies those that concern it. A delay applies at the sender, a cut at both ends.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from typing import Any, TypeVar
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
+# The nodes' kinds, and `partition`, which they get as several cuts. Importing their list from `node_runtime` would slow down
+# the start of every command, so a test keeps the two equal.
 FAULT_KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
 EXAMPLES = {
     "partition": "votesync fault partition 0,1/2",
@@ -27,16 +29,19 @@ EXAMPLES = {
     "fsync": "votesync fault fsync 1 200ms",
     "eio": "votesync fault eio 1",
     "move": "votesync fault move 1",
-}  # valid for a cluster of three too
-LONGEST_DELAY = 60_000.0  # milliseconds that a node holds a message back at most
-LONGEST_FSYNC = 1000.0  # milliseconds that a node lets an fsync take longer at most
-RATES = (0.01, 10_000.0)  # Mbit/s
+}  # all are valid in a cluster of three nodes
+# The nodes accept no more than these.
+_MAX_DELAY_MS = 60_000.0
+_MAX_FSYNC_MS = 1000.0
+_MIN_RATE_MBIT = 0.01
+_MAX_RATE_MBIT = 10_000.0
+
 ROLES = ("leader", "follower", "writer", "holder", "minority", "majority", "all")  # holder: the old name of writer
-USUAL_SHARE = "10%"
+_DEFAULT_PERCENTAGE = "10%"
 
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
-_SPREAD = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
+_WITH_JITTER = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
 _LINK = re.compile(r"(.+?)(<->|->|→|↔|:)(.+)\Z")
 _SERVICE = re.compile(r"cluster_sync_(\d+)\Z")
 
@@ -47,7 +52,7 @@ Resolve = Callable[[str], Sequence[int]]  # a role -> the nodes that have it now
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """A fault as requests to every node; `wording` has a `{}` for each of the `groups` of nodes that it concerns."""
+    """A fault, as requests for every node. `template` describes it, with a `{}` for each of the `groups` of nodes."""
 
     kind: str
     requests: tuple[Request, ...]
@@ -55,7 +60,7 @@ class Injection:
     groups: tuple[Sequence[int], ...]
 
     def text(self, name: Callable[[int], str] = str, comma: str = ",") -> str:
-        """The fault in words: `cut 1 -> 3`."""
+        """Describe the fault, as in `cut 1 -> 3`. `name` turns a node id into text."""
         return self.wording.format(*(comma.join(map(name, group)) for group in self.groups))
 
 
@@ -64,175 +69,207 @@ def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: Resolve) ->
 
     Raises: UsageError.
     """
-    kind, rest = (words[0], list(words[1:])) if words else ("", [])
+    kind = words[0] if words else ""
     if kind not in FAULT_KINDS:
         raise UsageError(
             f"Unknown fault {kind!r}.", f"Use {', '.join(FAULT_KINDS)}, list or heal. For example: {EXAMPLES['partition']}"
         )
-    injection: Injection = getattr(_Reader(kind, tuple(nodes), resolve), kind)(rest)
+    parse = getattr(_FaultParser(kind, tuple(nodes), resolve), f"parse_{kind}")
+    injection: Injection = parse(list(words[1:]))
     return injection
 
 
 def milliseconds(text: str) -> float | None:
-    """`80ms`, `+2s`, `1m`, or a bare number. None if the text is not a duration."""
+    """Parse `80ms`, `+2s`, `1m` or a bare number into milliseconds. Return None if the text is not a duration."""
     return parse_duration(text, unit="ms", bare="ms", signed=True)
 
 
 @dataclass(frozen=True, slots=True)
-class _Reader:
-    """Has a method for each kind of fault, which takes the words after it."""
+class _FaultParser:
+    """Has a method `parse_<kind>` for each kind of fault, which takes the arguments after the kind."""
 
     kind: str
     nodes: tuple[int, ...]
     resolve: Resolve
 
-    def partition(self, words: list[str]) -> Injection:
-        """Groups separated by `/`; the remaining nodes form one more."""
+    def parse_partition(self, words: list[str]) -> Injection:
+        """Parse groups of nodes that are separated by `/`. The remaining nodes form one more group."""
         texts = [text for text in re.split(r"[/\s]+", " ".join(words)) if text]
-        groups = [self.members(text) for text in texts]
+        groups = [self._parse_nodes(text) for text in texts]
         named = [node for group in groups for node in group]
         if len(named) != len(set(named)):
             twice = next(node for node in named if named.count(node) > 1)
-            raise self.wrong(f"node {twice} is in two groups")
-        if left := [node for node in self.nodes if node not in named]:
-            groups.append(left)
+            raise self._usage_error(f"node {twice} is in two groups")
+        if remaining := [node for node in self.nodes if node not in named]:
+            groups.append(remaining)
         if len(groups) < 2 or not texts:
-            raise self.wrong("a partition needs at least two groups")
-        requests = tuple(self.link(group, [node for node in self.nodes if node not in group]) for group in groups)
+            raise self._usage_error("a partition needs at least two groups")
+        requests = tuple(self._link_request(group, [node for node in self.nodes if node not in group]) for group in groups)
         return Injection(self.kind, requests, "partition " + " / ".join(["{}"] * len(groups)), tuple(groups))
 
-    def cut(self, words: list[str]) -> Injection:
-        """One link expression."""
+    def parse_cut(self, words: list[str]) -> Injection:
+        """Parse one link expression."""
         if len(words) != 1:
-            raise self.wrong("a cut takes one link")
-        links, wording, groups = self.links(words[0])
+            raise self._usage_error("a cut takes one link")
+        links, wording, groups = self._parse_links(words[0])
         return Injection(self.kind, tuple(links), f"cut {wording}", groups)
 
-    def delay(self, words: list[str]) -> Injection:
-        """Links and a duration, optionally with a jitter."""
+    def parse_delay(self, words: list[str]) -> Injection:
+        """Parse links and a duration, optionally with a jitter."""
         usage = "a delay takes nodes or a link, and a duration such as 80ms or 80ms±20ms"
-        place, (amount, jitter) = self.split(words, _delay_of, usage)
-        if not 0 <= amount <= LONGEST_DELAY or jitter > LONGEST_DELAY:
-            raise self.wrong("a delay takes 0 to 60 s")
+        links_text, (amount, jitter) = self._split_arguments(words, _parse_delay, usage)
+        if not 0 <= amount <= _MAX_DELAY_MS or jitter > _MAX_DELAY_MS:
+            raise self._usage_error("a delay must be between 0 and 60 s")
         if jitter:
-            return self.on_links(place, f"{amount:,.10g} ms ± {jitter:,.10g} ms", amount=amount, jitter=jitter)
-        return self.on_links(place, f"{amount:,.10g} ms", amount=amount)
+            return self._make_link_fault(links_text, f"{amount:,.10g} ms ± {jitter:,.10g} ms", amount=amount, jitter=jitter)
+        return self._make_link_fault(links_text, f"{amount:,.10g} ms", amount=amount)
 
-    def rate(self, words: list[str]) -> Injection:
-        """Links and a rate."""
-        place, match = self.split(words, _RATE.match, "this fault takes nodes or a link, and a rate such as 5Mbit or 200kbit")
+    def parse_rate(self, words: list[str]) -> Injection:
+        """Parse links and a rate."""
+        links_text, match = self._split_arguments(
+            words, _RATE.match, "this fault takes nodes or a link, and a rate such as 5Mbit or 200kbit"
+        )
         amount = float(match[1]) * _MEGABITS[match[2].lower()]
-        if not RATES[0] <= amount <= RATES[1]:
-            raise self.wrong("a rate is 10kbit to 10Gbit a second")
-        return self.on_links(place, f"{amount:,.10g} Mbit/s", amount=amount)
+        if not _MIN_RATE_MBIT <= amount <= _MAX_RATE_MBIT:
+            raise self._usage_error("a rate must be between 10kbit and 10Gbit per second")
+        return self._make_link_fault(links_text, f"{amount:,.10g} Mbit/s", amount=amount)
 
-    def drop(self, words: list[str]) -> Injection:
-        """Links and a percentage, each with a default."""
+    def parse_drop(self, words: list[str]) -> Injection:
+        """Parse links and a percentage. Both are optional."""
         usage = f"{self.kind} takes nodes or a link, and a percentage such as 10%"
-        place, text = self.split(words, lambda word: word if word.endswith("%") else None, usage, USUAL_SHARE)
+        links_text, text = self._split_arguments(
+            words, lambda word: word if word.endswith("%") else None, usage, _DEFAULT_PERCENTAGE
+        )
         with contextlib.suppress(ValueError):
             if 0 < (percent := float(text[:-1])) <= 100:
-                return self.on_links(place, f"{percent:g} %", amount=percent)
-        raise self.wrong(f"{text!r} is not a percentage between 0 and 100")
+                return self._make_link_fault(links_text, f"{percent:g} %", amount=percent)
+        raise self._usage_error(f"{text!r} is not a percentage between 0 and 100")
 
-    dup = reorder = drop
+    parse_dup = parse_reorder = parse_drop
 
-    def skew(self, words: list[str]) -> Injection:
-        """Nodes and a signed duration."""
-        if len(words) != 2 or not (amount := milliseconds(words[1])):
-            raise self.wrong("a skew takes nodes and a clock offset such as +2s or -300ms")
-        return self.on_nodes(words[:1], f"{amount:+,.10g} ms on the clock of {{}}", amount=amount)
+    def parse_skew(self, words: list[str]) -> Injection:
+        """Parse nodes and a signed duration."""
+        amount = milliseconds(words[1]) if len(words) == 2 else None
+        if not amount:
+            raise self._usage_error("a skew takes nodes and a clock offset such as +2s or -300ms")
+        return self._make_node_fault(words[:1], f"{amount:+,.10g} ms on the clock of {{}}", amount=amount)
 
-    def fsync(self, words: list[str]) -> Injection:
-        """Nodes and a duration."""
-        if len(words) != 2 or not 0 < (amount := milliseconds(words[1]) or 0) <= LONGEST_FSYNC:
-            raise self.wrong("this fault takes nodes, and how much longer an fsync takes, up to 1 s")
-        return self.on_nodes(words[:1], f"+{amount:,.10g} ms on the journal of {{}}", amount=amount)
+    def parse_fsync(self, words: list[str]) -> Injection:
+        """Parse nodes and a duration."""
+        amount = milliseconds(words[1]) if len(words) == 2 else None
+        if amount is None or not 0 < amount <= _MAX_FSYNC_MS:
+            raise self._usage_error("this fault takes nodes, and a delay of up to 1 s for each fsync")
+        return self._make_node_fault(words[:1], f"+{amount:,.10g} ms on the journal of {{}}", amount=amount)
 
-    def eio(self, words: list[str]) -> Injection:
-        """Nodes."""
-        return self.on_nodes(words, "when {} syncs the shared file")
+    def parse_eio(self, words: list[str]) -> Injection:
+        """Parse nodes."""
+        return self._make_node_fault(words, "when {} syncs the shared file")
 
-    def move(self, words: list[str]) -> Injection:
-        """Nodes."""
-        return self.on_nodes(words, "the clients of {}")
+    def parse_move(self, words: list[str]) -> Injection:
+        """Parse nodes."""
+        return self._make_node_fault(words, "the clients of {}")
 
-    def split(self, words: list[str], read: Callable[[str], T | None], usage: str, default: T | None = None) -> tuple[str, T]:
-        """The links, all by default, and the one amount that `read` finds, in any order."""
-        amounts = [amount for word in words if (amount := read(word))] or ([default] if default else [])
-        places = [word for word in words if not read(word)] or ["all"]
-        if len(amounts) != 1 or len(places) != 1:
-            raise self.wrong(usage)
-        return places[0], amounts[0]
+    def _split_arguments(
+        self, words: list[str], read: Callable[[str], T | None], usage: str, default: T | None = None
+    ) -> tuple[str, T]:
+        """Return the link expression (default: `all`) and the one amount that `read` accepts. They may come in any order."""
+        amounts = []
+        links = []
+        for word in words:
+            amount = read(word)
+            if amount:
+                amounts.append(amount)
+            else:
+                links.append(word)
+        if not amounts and default:
+            amounts.append(default)
+        if not links:
+            links.append("all")
+        if len(amounts) != 1 or len(links) != 1:
+            raise self._usage_error(usage)
+        return links[0], amounts[0]
 
-    def on_links(self, text: str, how_much: str, **amounts: float) -> Injection:
-        """A fault of links."""
-        links, wording, groups = self.links(text)
-        return Injection(self.kind, tuple(link | amounts for link in links), f"{self.kind} {how_much} on {wording}", groups)
+    def _make_link_fault(self, text: str, amount_text: str, **amounts: float) -> Injection:
+        """Return a fault on the links that `text` names."""
+        links, wording, groups = self._parse_links(text)
+        return Injection(self.kind, tuple(link | amounts for link in links), f"{self.kind} {amount_text} on {wording}", groups)
 
-    def on_nodes(self, words: list[str], wording: str, **amounts: float) -> Injection:
-        """A fault inside nodes."""
+    def _make_node_fault(self, words: list[str], wording: str, **amounts: float) -> Injection:
+        """Return a fault inside the nodes that `words` name."""
         if len(words) != 1:
-            raise self.wrong("this fault takes nodes")
-        group = self.members(words[0])
+            raise self._usage_error("this fault takes nodes")
+        group = self._parse_nodes(words[0])
         request = {"op": "fault", "kind": self.kind, "from": group, **amounts}
         return Injection(self.kind, (request,), f"{self.kind} {wording}", (group,))
 
-    def links(self, text: str) -> tuple[list[Request], str, tuple[Sequence[int], ...]]:
-        """`1:3` and `1->3` one way, `1<->3` both ways, `1` every link of node 1, `all` every link."""
+    def _parse_links(self, text: str) -> tuple[list[Request], str, tuple[Sequence[int], ...]]:
+        """Return the requests, the template and the groups of an `Injection` for a link expression.
+
+        `1:3` and `1->3` are one direction, `1<->3` is both, `1` is every link of node 1, and `all` is every link.
+        """
         match = _LINK.match(text)
         if match is None:
             if text.endswith("-"):
                 raise UsageError(
-                    f"{text!r} is half a link: the shell took `>` for a redirection.",
+                    f"{text!r} is an incomplete link: the shell treated `>` as a redirection.",
                     f"Use {text[:-1]}:3, or quote it: '{text}>3'.",
                 )
-            group = self.members(text)
+            group = self._parse_nodes(text)
             rest = [node for node in self.nodes if node not in group]
             if not rest:
-                return [self.link(group, group)], "every link", ()
-            return [self.link(group, list(self.nodes)), self.link(rest, group)], "every link of {}", (group,)
-        sources, targets = self.members(match[1]), self.members(match[3])
+                return [self._link_request(group, group)], "every link", ()
+            return [self._link_request(group, list(self.nodes)), self._link_request(rest, group)], "every link of {}", (group,)
+        sources = self._parse_nodes(match[1])
+        targets = self._parse_nodes(match[3])
         if set(sources) == set(targets) and len(sources) == 1:
-            raise self.wrong(f"node {sources[0]} has no link to itself")
+            raise self._usage_error(f"node {sources[0]} has no link to itself")
         if match[2] in ("<->", "↔"):
-            both = [self.link(sources, targets), self.link(targets, sources)]
+            both = [self._link_request(sources, targets), self._link_request(targets, sources)]
             return both, "{} <-> {}", (sources, targets)
-        return [self.link(sources, targets)], "{} -> {}", (sources, targets)
+        return [self._link_request(sources, targets)], "{} -> {}", (sources, targets)
 
-    def link(self, sources: list[int], targets: list[int]) -> Request:
-        """The request for one direction."""
+    def _link_request(self, sources: list[int], targets: list[int]) -> Request:
+        """Return the request for one direction."""
         kind = "cut" if self.kind == "partition" else self.kind
         return {"op": "fault", "kind": kind, "from": sources, "to": targets}
 
-    def members(self, text: str) -> list[int]:
-        """`0,1`, `leader`, `cluster_sync_2`, `all`; in order, each once."""
+    def _parse_nodes(self, text: str) -> list[int]:
+        """Parse `0,1`, `leader`, `cluster_sync_2` or `all` into sorted, distinct node ids."""
         if text in ("all", "*"):
             return list(self.nodes)
-        return sorted({node for part in text.split(",") for node in self._nodes(part)})
+        return sorted({node for part in text.split(",") for node in self._parse_node_or_role(part)})
 
-    def _nodes(self, text: str) -> Sequence[int]:
+    def _parse_node_or_role(self, text: str) -> Sequence[int]:
         if text in ROLES:
             return self.resolve(text)
         service = _SERVICE.match(text)
-        node = int(service[1]) - 1 if service else int(text) if text.isascii() and text.isdigit() else -1
-        if near := nearest(text, ROLES) if node < 0 else "":
-            raise self.wrong(f"there is no node {text!r}: did you mean {near}?")
-        if node not in self.nodes:
-            raise self.wrong(f"there is no node {text!r}: use 0 to {max(self.nodes)}, or a role such as leader")
+        node = None
+        if service:
+            node = int(service[1]) - 1
+        elif text.isascii() and text.isdigit():
+            node = int(text)
+        elif similar_role := nearest(text, ROLES):
+            raise self._usage_error(f"there is no node {text!r}: did you mean {similar_role}?")
+        if node is None or node not in self.nodes:
+            raise self._usage_error(f"there is no node {text!r}: use 0 to {max(self.nodes)}, or a role such as leader")
         return [node]
 
-    def wrong(self, what: str) -> UsageError:
-        """The error, with an example of how this fault is written."""
+    def _usage_error(self, what: str) -> UsageError:
+        """Return the error, with an example of this kind of fault as its hint."""
         return UsageError(f"{what[0].upper()}{what[1:]}.", f"For example: {EXAMPLES[self.kind]}")
 
 
-def _delay_of(text: str) -> tuple[float, float] | None:
-    """`80ms±20ms` -> (80, 20); None for anything but a duration with a unit, since a bare number may be a node."""
-    match = _SPREAD.match(text)
-    first, second = (match[1], match[2]) if match else (text, "0ms")
-    spread = milliseconds(second)
-    amount = milliseconds(first)
-    if amount is None or spread is None or (match is None and text.isdigit()):
+def _parse_delay(text: str) -> tuple[float, float] | None:
+    """Parse `80ms±20ms` into (80, 20). Return None if it is not a duration, or a bare integer, which may be a node."""
+    if text.isdigit():
         return None
-    return amount, abs(spread)
+    match = _WITH_JITTER.match(text)
+    if match:
+        amount = milliseconds(match[1])
+        jitter = milliseconds(match[2])
+    else:
+        amount = milliseconds(text)
+        jitter = 0.0
+    if amount is None or jitter is None:
+        return None
+    return amount, abs(jitter)

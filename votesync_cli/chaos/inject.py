@@ -1,4 +1,4 @@
-"""Inject faults into the nodes' links and clocks, list the active ones, heal them; find out who leads and who writes."""
+"""Injects, lists and heals faults in the nodes' links, clocks and disks, and resolves roles such as `leader`."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ ANSWER_WITHIN = 2.0  # seconds that a node may take to respond
 
 @dataclass(frozen=True, slots=True)
 class FaultDone:
-    """A fault or a healing. `applied` are the nodes that took part, `unreached` says why others did not (service -> reason).
+    """The result of injecting or healing a fault.
 
-    `text` is what records and `--json` call it, `page` what people read. `changed` is false where there was nothing to heal.
+    `applied` are the nodes that it affected, and `unreached` maps the services that were not reached to the reason. `text`
+    describes it for records and `--json`, and `page` for people. `changed` is False if there was nothing to heal.
     """
 
     text: str
@@ -37,11 +38,11 @@ class FaultDone:
 
     @property
     def exit_code(self) -> int:
-        """1 if no node took part."""
+        """1 if no node was affected, otherwise 0."""
         return 0 if self.applied else 1
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object."""
+        """Yield the object for `--json`."""
         yield {"fault": self.text, "nodes": list(self.applied), "for_s": self.seconds, "unreached": dict(self.unreached)}
 
 
@@ -50,99 +51,113 @@ def inject_into(
 ) -> FaultDone:
     """Inject a fault into every running node. A new partition replaces the previous one.
 
-    Raises: UsageError, CommandFailed where the cluster allows no faults or a node refuses.
+    Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     nodes = [node.id for node in project.nodes]
-    wanted = parse_fault(words, nodes, lambda role: nodes_with(engine, project, role))
+    injection = parse_fault(words, nodes, lambda role: nodes_with(engine, project, role))
     if not takes_faults(project):
         raise CommandFailed("Fault injection is off.", "Turn it on with `votesync up --faults`; the cluster keeps its data.")
-    more: Request = {} if seed is None else {"seed": seed}
+    options: Request = {} if seed is None else {"seed": seed}
     if seconds is not None:
-        more["for_ms"] = seconds * 1000
-    requests = [request | more for request in wanted.requests]
-    applied, unreached = ask_each(engine, project, requests, anew=wanted.kind == "partition")
-    until = "" if seconds is None else f" for {seconds:g} s"
+        options["for_ms"] = seconds * 1000
+    requests = [request | options for request in injection.requests]
+    applied, unreached = ask_each(engine, project, requests, replace_partition=injection.kind == "partition")
+    duration = "" if seconds is None else f" for {seconds:g} s"
     titles = {node.id: node.title for node in project.nodes}
-    text = wanted.text(titles.__getitem__, ", ")
-    done = f"C{text[1:]}" if wanted.kind == "cut" else f"Injected {text}"
-    lines = [f"{done}{until}." if applied else "No node accepted the fault."]
-    if wanted.kind == "partition" and applied:
+    text = injection.text(titles.__getitem__, ", ")
+    if not applied:
+        lines = ["No node accepted the fault."]
+    elif injection.kind == "partition":
         down = {node.id for node in project.nodes if node.name in unreached}
-        lines = [f"Partitioned the cluster{until}:", *_sides(wanted, titles, down)]
-    return FaultDone(wanted.text(), applied, unreached, (*lines, *_skipped(project, unreached)), seconds)
+        lines = [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
+    elif injection.kind == "cut":
+        lines = [f"Cut {text.removeprefix('cut ')}{duration}."]
+    else:
+        lines = [f"Injected {text}{duration}."]
+    return FaultDone(injection.text(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
 
 
 def takes_faults(project: ComposeProject) -> bool:
-    """Whether all nodes, or the links between them, allow faults to be injected."""
+    """Return True if all nodes, or the links between them, allow faults to be injected."""
     disturbed = project.nodes if project.links is None else (project.links,)
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
 
 
-def _sides(partition: Injection, titles: Mapping[int, str], down: set[int]) -> Iterator[str]:
-    """A line for each side of a partition, and a warning if none has a majority; nodes that are down do not vote."""
+def _describe_partition(partition: Injection, titles: Mapping[int, str], down: set[int]) -> Iterator[str]:
+    """Yield a line for each side of a partition, and a warning if none has a majority of running nodes."""
     quorum = len(titles) // 2 + 1
-    alive = [len({*group} - down) for group in partition.groups]
-    for group, many in zip(partition.groups, alive, strict=True):
+    running_counts = [len({*group} - down) for group in partition.groups]
+    for group, running_count in zip(partition.groups, running_counts, strict=True):
         names = ", ".join(titles[node] for node in group)
-        yield f"  {names}: {'majority' if many >= quorum else 'no majority'}"
-    if max(alive) < quorum:
+        yield f"  {names}: {'majority' if running_count >= quorum else 'no majority'}"
+    if max(running_counts) < quorum:
         yield f"No side has {quorum} running nodes, so nothing can be decided until `votesync fault heal`."
 
 
 def ask_each(
-    engine: Engine, project: ComposeProject, requests: Sequence[Request], *, anew: bool = False
+    engine: Engine, project: ComposeProject, requests: Sequence[Request], *, replace_partition: bool = False
 ) -> tuple[tuple[int, ...], dict[str, str]]:
-    """Send all requests to every running node: which nodes they concern, and why others were not reached.
+    """Send all requests to every running node. Return the affected nodes, and why others were not reached.
 
-    `anew`: heal earlier partitions, once the new fault is there, so that links that stay cut are never whole in between.
+    With `replace_partition`, heal earlier partitions after the new one is in place, so that a link that both cut never works
+    in between.
 
-    Raises: CommandFailed where a node refuses.
+    Raises: CommandFailed if a node refuses.
     """
     everyone = {node.id for node in project.nodes}
 
     def ask(name: str) -> list[dict[str, Any]]:
-        old = [rule for rule in _rules(engine, project, name) if _parts(rule, everyone)] if anew else []
-        heal = [{"op": "heal", "id": rule["id"]} for rule in old]
+        heal = []
+        if replace_partition:
+            rules = _fetch_rules(engine, project, name)
+            heal = [{"op": "heal", "id": rule["id"]} for rule in rules if _is_partition(rule, everyone)]
         return [ask_node(engine, project, name, dict(request), ANSWER_WITHIN) for request in (*requests, *heal)]
 
-    answers, unreached = _ask_running(engine, project, ask, {"cut"} if anew else None)
-    replies = [(node, reply) for node, answer in answers.items() for reply in answer]
-    for node, reply in replies:
-        if reply.get("ok") is not True:
-            raise CommandFailed(f"{project.find(str(node)).name} refused: {reply.get('error')}", "See `votesync fault --help`.")
-    return tuple(sorted({node for node, reply in replies if reply.get("applied") or reply.get("healed")})), unreached
+    answers, unreached = _ask_running(engine, project, ask, {"cut"} if replace_partition else None)
+    affected = set()
+    for node, replies in answers.items():
+        for reply in replies:
+            if reply.get("ok") is not True:
+                name = project.find(str(node)).name
+                raise CommandFailed(f"{name} refused: {reply.get('error')}", "See `votesync fault --help`.")
+            if reply.get("applied") or reply.get("healed"):
+                affected.add(node)
+    return tuple(sorted(affected)), unreached
 
 
-def _parts(rule: Mapping[str, Any], everyone: set[int]) -> bool:
-    """Whether a rule separates some nodes from all others, as a partition does, unlike a cut of single links."""
+def _is_partition(rule: Mapping[str, Any], everyone: set[int]) -> bool:
+    """Return True if a rule separates some nodes from all others, as a partition does, unlike a cut of single links."""
     return rule["kind"] == "cut" and {*rule["from"], *rule["to"]} == everyone
 
 
-def _rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
-    """The active faults of a node, as it reports them."""
+def _fetch_rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
+    """Ask a node for its active faults."""
     rules = ask_node(engine, project, name, {"op": "faults"}, ANSWER_WITHIN).get("faults")
-    return [rule for rule in rules if isinstance(rule, dict)] if isinstance(rules, list) else []
+    if not isinstance(rules, list):
+        return []
+    return [rule for rule in rules if isinstance(rule, dict)]
 
 
 def active_faults(engine: Engine, project: ComposeProject) -> Answer:
-    """The active faults of all nodes."""
-    answers, unreached = _ask_running(engine, project, lambda name: _rules(engine, project, name))
+    """Return the active faults of all nodes."""
+    answers, unreached = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
     rules = [(node, rule) for node, answer in answers.items() for rule in answer]
-    page: list[Part] = [fault_table(rules) if rules else "No active faults.", *_skipped(project, unreached)]
+    page: list[Part] = [fault_table(rules) if rules else "No active faults.", *_describe_unreached(project, unreached)]
     return Answer(page, [{"node": node, **rule} for node, rule in rules])
 
 
 def fault_table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
-    """A row for each fault; equal reports of several nodes are merged."""
+    """Return a table with a row for each fault. Equal reports of several nodes are merged."""
     merged: dict[tuple[str, str, str, str], list[tuple[int, float | None]]] = {}
     for node, rule in merged_by_node((node, FaultRule.parse(row)) for node, row in rules):
         key = (rule.kind, rule.sources_text, rule.targets_text, rule.amount_text)
         merged.setdefault(key, []).append((node, rule.left_ms))
-    rows = tuple(
-        (*key, ",".join(map(str, sorted({node for node, _ in reports}))), end_text(left for _, left in reports))
-        for key, reports in merged.items()
-    )
-    return Table(("fault", "from", "to", "amount", "nodes", "ends"), rows)
+    rows = []
+    for key, reports in merged.items():
+        nodes = sorted({node for node, _ in reports})
+        ends = end_text(left_ms for _, left_ms in reports)
+        rows.append((*key, ",".join(map(str, nodes)), ends))
+    return Table(("fault", "from", "to", "amount", "nodes", "ends"), tuple(rows))
 
 
 def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) -> FaultDone:
@@ -155,43 +170,49 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
     wanted = {"cut" if kind == "partition" else kind for kind in kinds}
 
     def ask(name: str) -> bool:
-        numbers = [rule["id"] for rule in _rules(engine, project, name) if rule["kind"] in wanted] if wanted else [None]
-        replies = [ask_node(engine, project, name, {"op": "heal", "id": number}, ANSWER_WITHIN) for number in numbers]
+        rule_ids = [None]  # heals all faults
+        if wanted:
+            rule_ids = [rule["id"] for rule in _fetch_rules(engine, project, name) if rule["kind"] in wanted]
+        replies = [ask_node(engine, project, name, {"op": "heal", "id": rule_id}, ANSWER_WITHIN) for rule_id in rule_ids]
         return any(reply.get("healed") for reply in replies)
 
     answers, unreached = _ask_running(engine, project, ask, wanted)
-    healed, changed = tuple(answers), any(answers.values())
-    text = f"healed {', '.join(kinds) or 'all faults'}" if changed else "nothing to heal"
+    healed = tuple(answers)
+    changed = any(answers.values())
+    subject = ", ".join(kinds) or "all faults"
+    text = f"healed {subject}" if changed else "nothing to heal"
     sentence = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
-    return FaultDone(text, healed, unreached, (sentence, *_skipped(project, unreached)), changed=changed)
+    return FaultDone(text, healed, unreached, (sentence, *_describe_unreached(project, unreached)), changed=changed)
 
 
-def _skipped(project: ComposeProject, unreached: Mapping[str, str]) -> Iterator[str]:
+def _describe_unreached(project: ComposeProject, unreached: Mapping[str, str]) -> Iterator[str]:
     return (f"Skipped {node.title}: {unreached[node.name]}" for node in project.nodes if node.name in unreached)
 
 
 def nodes_with(engine: Engine, project: ComposeProject, role: str) -> list[int]:
-    """The nodes that have a role now.
+    """Ask the nodes for their status, and return those that have a role.
 
-    Raises: CommandFailed where there is none.
+    Raises: CommandFailed if there is none.
     """
     nodes = ask_nodes(engine, project, 1.0)
-    holders = having(role, nodes)
-    if not holders and not any("role" in (node.status or {"role": None}) for node in nodes):
+    matching = having(role, nodes)
+    all_answer_without_role = all(node.status and "role" not in node.status for node in nodes)
+    if not matching and all_answer_without_role:
         hint = "Name a node instead, or let the nodes answer `status` (docs/NODES.md)."
-        raise CommandFailed(f"The nodes do not say which of them is the {role}.", hint)
-    if not holders:
+        raise CommandFailed(f"The nodes do not report which of them is the {role}.", hint)
+    if not matching:
         raise CommandFailed(f"The cluster has no {role} right now.", "Name a node instead, or see `votesync status`.")
-    return holders
+    return matching
 
 
 def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
-    """The nodes that have a role; `writer` is the leader if no node has a turn.
+    """Return the nodes that have a role. `writer` is the leader if no node has a turn.
 
-    A minority is as many followers as may fail; the majority are the others.
+    `minority` is as many followers as may fail, and `majority` is all other nodes.
     """
-    claims = [node for node in nodes if node.get("role") == "leader"]
-    leader = max(claims, key=lambda node: int(node.get("term", 0)), default=None)
+    leaders = [node for node in nodes if node.get("role") == "leader"]
+    leader = max(leaders, key=lambda node: int(node.get("term", 0)), default=None)
+    # The leader first, then the others in their order.
     ranked = sorted((node.node for node in nodes), key=lambda node: leader is None or node != leader.node)
     quorum = len(nodes) // 2 + 1
     match role:
@@ -215,9 +236,10 @@ def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
 def _ask_running(
     engine: Engine, project: ComposeProject, ask: Callable[[str], T], healed: Collection[str] | None = None
 ) -> tuple[dict[int, T], dict[str, str]]:
-    """The answers of the running nodes by id, and why the others have none by service.
+    """Call `ask` for each running node. Return the answers by node id, and why the others have none by service.
 
-    Nodes that are down would come back with their faults, so they forget the kinds that are `healed`; empty: all.
+    A node that is down would restart with its stored faults, so the `healed` kinds are deleted from its disk (all kinds if
+    `healed` is empty).
     """
     # The links to a node can be disturbed even while it is down.
     down = {

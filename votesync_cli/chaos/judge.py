@@ -24,7 +24,7 @@ from votesync_cli.votes.events import Event, Leader, LogReader, Start, Timeout
 from votesync_cli.votes.recording import onto_axis
 from votesync_cli.votes.wording import phrase
 
-_TURNING_POINTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
+_TIMELINE_EVENTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
 
 
@@ -37,100 +37,118 @@ class ClientTraffic:
 
     @classmethod
     def begin(cls, project: ComposeProject) -> ClientTraffic:
-        """From now on."""
+        """Return the traffic from now on."""
         directory = project.shared_dir / project_files.HISTORY
         return cls(directory, {path: path.stat().st_size for path in directory.glob("[!.]*.jsonl")})
 
     def events(self) -> Iterator[Mapping[str, Any]]:
-        """The events since then; `mono` is on the clock of this machine, wherever the client ran."""
-        here = int(time.time() * 1e6) - now_mono()
+        """Yield the events since that moment. `mono` is on the clock of this machine, wherever the client ran."""
+        local_zero = int(time.time() * 1e6) - now_mono()
         for path in sorted(self.directory.glob("[!.]*.jsonl")):
             with path.open("rb") as stream:
-                shift = _shift(next(read_events(stream), {}), here)
+                shift = _clock_shift(next(read_events(stream), {}), local_zero)
                 stream.seek(self.offsets.get(path, 0))
                 for event in read_events(stream):
-                    shift = _shift(event, here) if event.get("event") == "begin" else shift
-                    yield {**event, "mono": event["mono"] + shift} if shift else event
+                    if event.get("event") == "begin":
+                        shift = _clock_shift(event, local_zero)
+                    if shift:
+                        event["mono"] += shift
+                    yield event
 
     def is_waiting(self) -> bool:
-        """Whether a message was sent but not acknowledged yet."""
-        last: dict[tuple[object, object], int] = {}
+        """Return True if a message was sent but not acknowledged yet."""
+        last_sent: dict[object, int] = {}  # by session
+        last_acked: dict[object, int] = {}
         for event in self.events():
-            if event.get("event") in ("invoke", "ok") and isinstance(seq := event.get("seq"), int):
-                key = event.get("session"), event["event"]
-                last[key] = max(seq, last.get(key, 0))
-        return any(kind == "invoke" and seq > last.get((session, "ok"), 0) for (session, kind), seq in last.items())
+            session = event.get("session")
+            seq = event.get("seq")
+            if not isinstance(seq, int):
+                continue
+            if event.get("event") == "invoke":
+                last_sent[session] = max(seq, last_sent.get(session, 0))
+            elif event.get("event") == "ok":
+                last_acked[session] = max(seq, last_acked.get(session, 0))
+        return any(seq > last_acked.get(session, 0) for session, seq in last_sent.items())
 
 
-def _shift(begin: Mapping[str, Any], here: int) -> int:
-    """The microseconds between the clock of the client that logged this and one that started at `here`."""
+def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
+    """Return the microseconds to add to a client's monotonic times, to get those of a clock with this Unix zero."""
     match begin:
         case {"ts": int(ts) | float(ts), "mono": int(mono)}:
-            return onto_axis(int(ts * 1e6) - mono, here)
+            return onto_axis(int(ts * 1e6) - mono, local_zero)
     return 0
 
 
-def drain(engine: Engine, project: ComposeProject, load: ClientTraffic, limit: float) -> list[str]:
+def drain(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float) -> list[str]:
     """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
 
-    Returns what did not happen within `limit` seconds; each breaks the promise that a minority may fail.
+    Return what did not happen within `limit` seconds, as sentences. Each breaks the promise that a minority may fail.
     """
     deadline = time.monotonic() + limit
     statuses = partial(ask_nodes, engine, project, 2.0)
 
-    def written() -> int:
+    def file_size() -> int:
         engine.fetch(project)
         return project.output.stat().st_size
 
-    wrong = []
+    failures = []
     running = {
         service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
     }
     if not wait_until(lambda: not obstacles(statuses()), limit):
-        lacks = ", ".join(map(str, obstacles(statuses())))
-        wrong.append(f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {lacks}")
+        missing = ", ".join(map(str, obstacles(statuses())))
+        failures.append(
+            f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {missing}"
+        )
     else:
-        size = written()
-        if running and not wait_until(lambda: written() > size or not load.is_waiting(), deadline - time.monotonic()):
-            wrong.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
+        size = file_size()
+        if running and not wait_until(lambda: file_size() > size or not traffic.is_waiting(), deadline - time.monotonic()):
+            failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
     _, errors = each(sorted(running), lambda name: engine.stop(project, name, 10.0))
-    wrong += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
+    failures += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
 
-    def agreed() -> bool:
+    def have_converged() -> bool:
         answers = [node.status for node in statuses() if node.status]
         if project.links is not None and not any("written" in status for status in answers):
-            return len(answers) == len(project.nodes)  # such nodes do not say how far they are
-        points = {(status["decided"], status["written"], status["queue"]) for status in answers}
-        return len(answers) == len(project.nodes) and points == {(answers[0]["decided"], written(), 0)}
+            return len(answers) == len(project.nodes)  # custom nodes need not report their progress
+        positions = {(status["decided"], status["written"], status["queue"]) for status in answers}
+        return len(answers) == len(project.nodes) and positions == {(answers[0]["decided"], file_size(), 0)}
 
-    if not wait_until(agreed, deadline + limit - time.monotonic()):
-        wrong.append(f"the nodes did not converge on the same round and file size with empty queues ({how_far(statuses())})")
-    return wrong
+    if not wait_until(have_converged, deadline + limit - time.monotonic()):
+        failures.append(f"the nodes did not converge on the same round and file size with empty queues ({how_far(statuses())})")
+    return failures
 
 
 def how_far(nodes: Sequence[NodeStatus]) -> str:
-    """The progress of each node."""
+    """Describe the progress of each node."""
     progress = "round {decided}, byte {written}, queue {queue}"
     return "; ".join(f"{node.service}: {progress.format_map(node.status) if node.status else 'no answer'}" for node in nodes)
 
 
-def count_activity(load: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
-    """Count what happened."""
-    acked, sent = 0, []
-    for event in load.events():
+def count_activity(traffic: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
+    """Count the messages, the faults under load, the elections, the turns that timed out and the restarts."""
+    acked = 0
+    sent = []
+    for event in traffic.events():
         if event.get("event") == "ok":
             acked += 1
         elif event.get("event") in ("invoke", "resend") and isinstance(mono := event.get("mono"), int):
             sent.append(mono)
     sent.sort()
     injected = [outcome.mono for outcome in outcomes if not outcome.skipped]
-    hit = sum(bisect.bisect_left(sent, begun) < bisect.bisect_right(sent, ended) for begun, ended in injected)
-    elections, stalls, starts = (sum(isinstance(event, kind) for event in logs) for kind in (Leader, Timeout, Start))
-    return Counts(hit, acked, len(sent), elections, stalls, starts)
+    under_load = sum(1 for begun, ended in injected if bisect.bisect_left(sent, begun) < bisect.bisect_right(sent, ended))
+    return Counts(
+        under_load=under_load,
+        acked=acked,
+        invoked=len(sent),
+        leader_changes=sum(1 for event in logs if isinstance(event, Leader)),
+        turns_taken_over=sum(1 for event in logs if isinstance(event, Timeout)),
+        restarts=sum(1 for event in logs if isinstance(event, Start)),
+    )
 
 
 def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]:
-    """The nodes' events since a moment (Unix seconds), each with its line. Their times are corrected for skewed clocks."""
+    """Return the nodes' events since a Unix time, each with its line. Their times are corrected for skewed clocks."""
     reader = LogReader()
     events = ((reader.read(line), line) for line in lines)
     return [(event, line.decode()) for event, line in events if event is not None and event.ts >= since]
@@ -139,12 +157,14 @@ def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]
 def timeline_rows(
     outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]
 ) -> Iterator[TimelineRow]:
-    """The faults, the turning points of the vote logs, and the votes behind the counterexamples."""
+    """Yield rows for the faults, the notable events of the vote logs, and the votes behind the counterexamples."""
     for outcome in outcomes:
         if not outcome.skipped:
             yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
             yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
-    yield from (TimelineRow(e.ts, f"node {e.node}", f"{phrase(e)} (term {e.term})") for e in logs if e.kind in _TURNING_POINTS)
+    for event in logs:
+        if event.kind in _TIMELINE_EVENTS:
+            yield TimelineRow(event.ts, f"node {event.node}", f"{phrase(event)} (term {event.term})")
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):
             details = {name: value for name, value in vote.items() if name not in _COMMON_FIELDS}
@@ -152,11 +172,11 @@ def timeline_rows(
 
 
 def evidence_against(report: Report) -> list[Mapping[str, Any]]:
-    """The vote log lines behind the counterexamples."""
-    shown = [verdict.counterexample for verdict in report.failed if verdict.counterexample is not None]
-    return [vote for counterexample in shown for vote in counterexample.votes]
+    """Return the vote-log events of the counterexamples."""
+    counterexamples = [verdict.counterexample for verdict in report.failed if verdict.counterexample is not None]
+    return [vote for counterexample in counterexamples for vote in counterexample.votes]
 
 
 def unchecked(report: Report) -> list[str]:
-    """The rules without any evidence. That a few rounds lack some is normal: a killed node loses its last log lines."""
+    """Return the rules without any evidence. Partial evidence is normal: a killed node loses its last log lines."""
     return [verdict.rule for verdict in report.verdicts if verdict.status is Status.NOT_CHECKED and not verdict.detail]

@@ -12,7 +12,7 @@ from votesync_cli.result import Part, Table
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a planned fault: the `nodes` that it hit, or why it was `skipped`.
+    """The outcome of a planned fault: the `nodes` that it hit, or why it was `skipped`.
 
     `begun` and `ended` are Unix seconds; `mono` are the same moments in microseconds of the monotonic clock, as in histories.
     """
@@ -26,7 +26,7 @@ class Outcome:
     skipped: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """For the record of a run."""
+        """Return the object for `--json` and for the record of a run."""
         return {
             "step": self.number,
             "fault": self.fault,
@@ -38,7 +38,7 @@ class Outcome:
 
 
 class TimelineRow(NamedTuple):
-    """A line of the time line; `ts` in Unix seconds."""
+    """A row of the timeline. `ts` is in Unix seconds."""
 
     ts: float
     who: str
@@ -59,7 +59,7 @@ class Counts:
 
 @dataclass(frozen=True, slots=True)
 class ChaosResult:
-    """The verdict. `wrong` are violations, `doubts` make it inconclusive; `report` is the page of `verify`.
+    """The verdict. `violations` make it fail, `inconclusive_reasons` inconclusive. `report` is the output of `verify`.
 
     `summary` is what `verify` says in one sentence, including what it could not check.
     """
@@ -78,25 +78,32 @@ class ChaosResult:
     @property
     def verdict(self) -> str:
         """PASS, FAIL or INCONCLUSIVE."""
-        return "FAIL" if self.wrong else "INCONCLUSIVE" if self.doubts else "PASS"
+        if self.wrong:
+            return "FAIL"
+        if self.doubts:
+            return "INCONCLUSIVE"
+        return "PASS"
 
     @property
     def exit_code(self) -> int:
-        """0, 1 or 3."""
+        """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
         return {"PASS": 0, "FAIL": 1, "INCONCLUSIVE": 3}[self.verdict]
 
     @property
     def injected(self) -> int:
         """How many faults were not skipped."""
-        return sum(not outcome.skipped for outcome in self.outcomes)
+        return sum(1 for outcome in self.outcomes if not outcome.skipped)
 
     @property
     def page(self) -> tuple[Part, ...]:
-        """The page of `verify`, the time line of a failure, the counts, the verdict."""
+        """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
         counts = self.counts
+        timeline: tuple[Part, ...] = ()
+        if self.timeline is not None:
+            timeline = ("", "Timeline:", self.timeline)
         return (
             *self.report,
-            *(("", "Timeline:", self.timeline) if self.timeline is not None else ()),
+            *timeline,
             "",
             f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s, {counts.under_load} under load.",
             f"{counts.acked:,} messages acknowledged, {counts.leader_changes} leader changes, "
@@ -107,7 +114,7 @@ class ChaosResult:
         )
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object for each fault, then the verdict."""
+        """Yield one object for each fault, then the verdict."""
         for outcome in self.outcomes:
             yield outcome.to_json()
         yield {
@@ -125,26 +132,26 @@ class ChaosResult:
 
 
 def doubts_of(outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str]) -> tuple[str, ...]:
-    """Why a run without a violation is inconclusive; empty if it is conclusive."""
+    """Return the reasons why a run without a violation is inconclusive, if there are any."""
     doubts = []
     if all(outcome.skipped for outcome in outcomes):
         doubts.append("no fault could be injected")
     elif not counts.under_load:
         doubts.append("no client sent anything while a fault was active")
-    least = 10 * max(1, clients)
-    if counts.acked < least:
-        doubts.append(f"only {counts.acked} messages were acknowledged, at least {least} are needed for a verdict")
+    minimum = 10 * max(1, clients)
+    if counts.acked < minimum:
+        doubts.append(f"only {counts.acked} messages were acknowledged, at least {minimum} are needed for a verdict")
     if unchecked:
         doubts.append(f"not enough evidence to check {', '.join(unchecked)}")
     return tuple(doubts)
 
 
-def time_line(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, most: int = 80) -> Table:
-    """The entries in order, with the seconds since the first; only those near `around` (Unix seconds) where any is given."""
+def time_line(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, limit: int = 80) -> Table:
+    """Return a table of at most `limit` entries. If `around` has Unix times, keep only those within `margin` of them."""
     ordered = sorted(entries)
     if around:
         ordered = [entry for entry in ordered if min(around) - margin <= entry.ts <= max(around) + margin]
     rows = [(f"{entry.ts - ordered[0].ts:.3f} s", entry.who, entry.what) for entry in ordered]
-    if len(rows) > most:
-        rows[most // 2 : -most // 2] = [("…", "", f"({len(rows) - most} more)")]
+    if len(rows) > limit:
+        rows[limit // 2 : -limit // 2] = [("…", "", f"({len(rows) - limit} more)")]
     return Table(("at", "", ""), tuple(rows), frozenset({"at"}))

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
@@ -25,16 +26,24 @@ from votesync_cli.progress import say
 from votesync_cli.project.project_files import give
 from votesync_cli.project.services import ComposeProject, Service
 
-_LOOK_EVERY = 3.0  # seconds between two checks for services that have ended
-_PERSIST = 10.0  # seconds for which restarting nodes is retried in the end
+_CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
+_UNDO_TIMEOUT_S = 10.0  # how long the end of a run keeps trying to restart nodes
+
+
+class _ActiveFault(NamedTuple):
+    """The targets of a fault, and when it began: in Unix seconds and in microseconds of the monotonic clock."""
+
+    targets: tuple[Service, ...]
+    begun: float
+    begun_mono: int
 
 
 @dataclass(slots=True)
 class ChaosRun:
     """One run. `outcomes` grows as faults end.
 
-    `ended_alone` names nodes that ended although this run had not stopped them, `not_started` those that it had stopped and the
-    engine could not start again, which says nothing about the cluster.
+    `unexpected_exits` has the nodes that exited although this run had not stopped them. `start_errors` has the services that it
+    stopped and the engine could not start again, which is not the cluster's fault.
     """
 
     engine: Engine
@@ -44,15 +53,15 @@ class ChaosRun:
     outcomes: list[Outcome] = field(default_factory=list)
     ended_alone: dict[str, str] = field(default_factory=dict)
     not_started: dict[str, str] = field(default_factory=dict)
-    _down: dict[str, str] = field(default_factory=dict)  # service -> the verb that brings it back
-    _active: dict[int, tuple[tuple[Service, ...], float, int]] = field(default_factory=dict)  # its targets, and when it began
+    _down: dict[str, str] = field(default_factory=dict)  # by service: "start" or "unpause", which restores it
+    _active: dict[int, _ActiveFault] = field(default_factory=dict)  # by number
 
     def carry_out(self) -> None:
         """Inject all faults at their times. All are undone even after Ctrl-C, a `timeout` or a closed terminal.
 
         Raises: Interrupted after one of these, VotesyncError.
         """
-        with _terminated_like_ctrl_c():
+        with _treat_termination_as_interrupt():
             try:
                 self._inject_all()
             except KeyboardInterrupt:
@@ -62,26 +71,29 @@ class ChaosRun:
                 self.undo()
 
     def _inject_all(self) -> None:
-        start = looked = time.monotonic()
-        self._look()
-        for at, begins, fault in starts_and_ends(self.plan):
-            while (left := start + at - time.monotonic()) > 0:
-                time.sleep(min(left, 0.5))
-                if left > 0.5 and time.monotonic() - looked > _LOOK_EVERY:
-                    self._look()
-                    looked = time.monotonic()
-            (self._begin if begins else self._end)(fault)
-        self._look()
+        start = checked_at = time.monotonic()
+        self._check_services()
+        for offset, is_start, fault in starts_and_ends(self.plan):
+            while (remaining := start + offset - time.monotonic()) > 0:
+                time.sleep(min(remaining, 0.5))
+                if remaining > 0.5 and time.monotonic() - checked_at > _CHECK_INTERVAL_S:
+                    self._check_services()
+                    checked_at = time.monotonic()
+            if is_start:
+                self._begin(fault)
+            else:
+                self._end(fault)
+        self._check_services()
 
     def undo(self) -> None:
         """Heal all links, unpause and restart what this run stopped; report what cannot be undone."""
-        for _ in ticks(_PERSIST, 0.5):
-            for name, verb in list(self._down.items()):
-                self._bring_back(name, verb)
+        for _ in ticks(_UNDO_TIMEOUT_S, 0.5):
+            for name, action in list(self._down.items()):
+                self._restore(name, action)
             if not self._down:
                 break
         for number in list(self._active):
-            self._close(number)
+            self._record_end(number)
         try:
             ask_each(self.engine, self.project, [{"op": "heal"}])
         except VotesyncError as error:
@@ -91,12 +103,14 @@ class ChaosRun:
 
     def _begin(self, fault: PlannedFault) -> None:
         try:
-            targets = self._choose(fault)
+            targets = self._choose_targets(fault)
             if not targets:
-                why = f"there is no {fault.target} right now" if fault.target in TARGET_ROLES else "the target is already down"
-                self._skip(fault, why)
+                if fault.target in TARGET_ROLES:
+                    self._skip(fault, f"there is no {fault.target} right now")
+                else:
+                    self._skip(fault, "the target is already down")
                 return
-            self._active[fault.number] = targets, time.time(), now_mono()
+            self._active[fault.number] = _ActiveFault(targets, time.time(), now_mono())
             self._inject(fault, targets)
         except VotesyncError as error:
             self._active.pop(fault.number, None)
@@ -104,26 +118,36 @@ class ChaosRun:
             return
         say(f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.title for service in targets)}, for {fault.lasts:g} s")
 
-    def _choose(self, fault: PlannedFault) -> tuple[Service, ...]:
-        services, roles = self.project.nodes, dict[str, int]()
+    def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
+        """Return the services that a fault affects, without those that this run has already taken down."""
+        services = self.project.nodes
+        roles: dict[str, int] = {}
         if fault.kind == "client":
             services = self.project.clients
         elif fault.target in TARGET_ROLES:
-            holders = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
-            roles = {fault.target: holders[0]} if holders else {}
-        targets = (services[place] for place in victims(fault, roles, len(services)))
+            matching = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
+            roles = {fault.target: matching[0]} if matching else {}
+        targets = (services[index] for index in victims(fault, roles, len(services)))
         return tuple(service for service in targets if service.name not in self._down)
 
     def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> None:
-        """Hit all targets at the same time. Raises: VotesyncError where none of them could be hit."""
-        engine, project = self.engine, self.project
+        """Inject a fault into all targets at the same time.
+
+        Raises: VotesyncError if that failed for all of them.
+        """
+        engine = self.engine
+        project = self.project
         if fault.kind in FAULT_KINDS:
-            ask_each(engine, project, requests(fault, [service.id for service in targets], [node.id for node in project.nodes]))
+            target_ids = [service.id for service in targets]
+            node_ids = [node.id for node in project.nodes]
+            ask_each(engine, project, requests(fault, target_ids, node_ids))
             return
-        ways: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
+        actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
+        take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
-        self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")  # even where stopping seems to fail
-        stopped, errors = each(names, partial(ways.get(fault.kind, engine.kill), project))
+        # Noted first, because a service may be down even if the engine reports an error.
+        self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")
+        stopped, errors = each(names, partial(take_down, project))
         if not stopped:
             raise errors[names[0]]
 
@@ -131,16 +155,19 @@ class ChaosRun:
         if fault.number not in self._active:
             return
         if fault.kind not in FAULT_KINDS:
-            targets, _, _ = self._active[fault.number]
+            targets = self._active[fault.number].targets
             down = [service.name for service in targets if service.name in self._down]
-            each(down, lambda name: self._bring_back(name, self._down[name]))
-        self._close(fault.number)
+            each(down, lambda name: self._restore(name, self._down[name]))
+        self._record_end(fault.number)
 
-    def _bring_back(self, name: str, verb: str) -> None:
+    def _restore(self, name: str, action: str) -> None:
         try:
-            (self.engine.unpause if verb == "unpause" else self.engine.start)(self.project, name)
+            if action == "unpause":
+                self.engine.unpause(self.project, name)
+            else:
+                self.engine.start(self.project, name)
         except VotesyncError as error:
-            if verb != "unpause":
+            if action != "unpause":
                 if self.not_started.get(name) != error.message:
                     say(f"{name} could not be started: {error.message}")
                 self.not_started[name] = error.message
@@ -148,44 +175,48 @@ class ChaosRun:
         self.not_started.pop(name, None)
         self._down.pop(name, None)
 
-    def _close(self, number: int) -> None:
+    def _record_end(self, number: int) -> None:
         targets, begun, mono = self._active.pop(number)
         nodes = tuple(service.id for service in targets)
-        self._note(Outcome(number, self.plan[number - 1].text, nodes, begun, time.time(), (mono, now_mono())))
+        self._record(Outcome(number, self.plan[number - 1].text, nodes, begun, time.time(), (mono, now_mono())))
 
-    def _skip(self, fault: PlannedFault, why: str) -> None:
-        now, mono = time.time(), now_mono()
-        say(f"{fault.at:7.2f} s  {fault.text} skipped: {why}")
-        self._note(Outcome(fault.number, fault.text, (), now, now, (mono, mono), why))
+    def _skip(self, fault: PlannedFault, reason: str) -> None:
+        now = time.time()
+        mono = now_mono()
+        say(f"{fault.at:7.2f} s  {fault.text} skipped: {reason}")
+        self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
-    def _note(self, outcome: Outcome) -> None:
+    def _record(self, outcome: Outcome) -> None:
         self.outcomes.append(outcome)
         with self.journal.open("a", encoding="utf-8") as stream:
             stream.write(json.dumps(outcome.to_json(), ensure_ascii=False) + "\n")
         give(self.journal)
 
-    def _look(self) -> None:
+    def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
-        planned = {service.name for service in self.project.services}  # others came with an `up` meanwhile, and may go with one
+        # Other services were added by an `up` during the run, and another `up` may remove them.
+        planned = {service.name for service in self.project.services}
         for observed in self.engine.observe(self.project):
             if observed.state not in ENDED or observed.service in self._down or observed.service not in planned:
                 continue
             if observed.role == "node" and observed.service not in self.ended_alone:
-                code = "" if observed.exit_code is None else f" with exit code {observed.exit_code}"
-                self.ended_alone[observed.service] = f"{observed.service} exited unexpectedly{code}"
-                say(f"{self.ended_alone[observed.service]}!")
+                message = f"{observed.service} exited unexpectedly"
+                if observed.exit_code is not None:
+                    message += f" with exit code {observed.exit_code}"
+                self.ended_alone[observed.service] = message
+                say(f"{message}!")
             elif observed.role == "client":
-                self._bring_back(observed.service, "start")
+                self._restore(observed.service, "start")
 
 
 @contextlib.contextmanager
-def _terminated_like_ctrl_c() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, except where they are ignored, as under `nohup`."""
-    taken = [number for number in platform.ENDINGS if signal.getsignal(number) == signal.SIG_DFL]
-    for number in taken:
+def _treat_termination_as_interrupt() -> Iterator[None]:
+    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`."""
+    signals = [number for number in platform.ENDINGS if signal.getsignal(number) == signal.SIG_DFL]
+    for number in signals:
         signal.signal(number, signal.default_int_handler)
     try:
         yield
     finally:
-        for number in taken:
+        for number in signals:
             signal.signal(number, signal.SIG_DFL)
