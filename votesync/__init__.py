@@ -1,15 +1,15 @@
-"""Many programs write one log, and nothing is lost, doubled or torn.
+"""The votesync client: many programs append to one log, and no message is lost, duplicated or partly written.
 
 import votesync
 
 log = votesync.open()                      # the cluster of this directory, an access file, addresses, or $VOTESYNC
 entry = log.append("paid 12.50")           # returns once it is in the file
-for entry in log.read():                   # everybody's entries, in the one order
+for entry in log.read():                   # the entries of all writers, in log order
     print(entry.time, entry.session, entry.text)
 
 logging.getLogger().addHandler(votesync.LogHandler())
 
-`open_async` is the same for asyncio. An error says what is known of a message: `NotWritten`, or `Unknown`.
+`open_async` is the same for asyncio. A failed append raises `NotWritten`, or `Unknown` if the message may be in the file.
 The manual is docs/CLIENT.md. Only the standard library is needed, and nothing is imported before it is used.
 """
 
@@ -36,7 +36,8 @@ __all__ = [
     "open_async",
 ]
 
-_PLACES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries", "NoClusterError": "places"}
+# The module of `node_runtime.client` that defines each name. All other names are in `log`.
+_MODULES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries", "NoClusterError": "places"}
 
 
 def __getattr__(name: str) -> Any:
@@ -45,7 +46,8 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'votesync' has no attribute {name!r}")
     from importlib import import_module
 
-    value = getattr(import_module(f"node_runtime.client.{_PLACES.get(name, 'log')}"), name)
+    module = import_module(f"node_runtime.client.{_MODULES.get(name, 'log')}")
+    value = getattr(module, name)
     globals()[name] = value
     return value
 

@@ -1,1 +1,1 @@
-"""Clients of the client port: a library, a load generator, and the history that both write."""
+"""The client library: sessions, their blocking and asyncio drivers, reading, and the history that `verify` checks."""

@@ -1,6 +1,6 @@
 """Threads for the client library, which exist only while they have work, and the hooks that run when a process ends.
 
-These threads must import nothing: a process that is forked meanwhile would have half a module for ever.
+These threads must import nothing: a process that is forked meanwhile would keep a half-imported module.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
-AT_EXIT = 10.0  # seconds that a program waits at its end for what it has posted, and for its last log records
-IDLE_S = 1.0  # a thread without work ends after so long
+EXIT_TIMEOUT_S = 10.0  # seconds that an exiting program waits for its posts and its last log records
+IDLE_S = 1.0  # a thread without work ends after this long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 
 
@@ -42,7 +42,7 @@ def start_thread(target: Callable[[], None]) -> bool:
 
 
 def _is_uwsgi_master() -> bool:
-    """uWSGI forks without telling Python. If a thread waits for the GIL at that moment, the new worker hangs."""
+    """Return True in uWSGI's master, which forks without telling Python. A thread waiting for the GIL hangs the child."""
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "worker_id"):
         return False
@@ -50,7 +50,7 @@ def _is_uwsgi_master() -> bool:
 
 
 class Job(Generic[T]):
-    """Calls a function that has no timeout, such as a name lookup, in a thread; without threads, at once."""
+    """Calls a function that has no timeout, such as a name lookup, in a thread, or directly if none can be started."""
 
     def __init__(self, function: Callable[[], T]) -> None:
         self.is_done = False
@@ -83,7 +83,7 @@ class Worker:
         return bool(self._claim)
 
     def start(self, work: Callable[[], None], has_work: Callable[[], bool]) -> bool:
-        """Make sure that the thread runs; return False if there can be none."""
+        """Make sure that the thread runs; return False if no thread can be started."""
         if self._claim:
             return True
         token = object()
@@ -102,7 +102,7 @@ class Worker:
                 work()
             finally:
                 self._release(token)
-            # Only now: whoever added work before the release saw this thread running, and relies on it.
+            # Checked after the release: whoever added work before the release saw this thread running, and relies on it.
             if not has_work():
                 return
 
@@ -115,7 +115,7 @@ class Worker:
 
 
 class Callbacks:
-    """Runs code of the program one call after the other, in a thread of its own, so that it may use the log and block."""
+    """Runs the program's callbacks in order, in a separate thread, so that they may use the log and block."""
 
     def __init__(self) -> None:
         self._queue: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
@@ -123,7 +123,7 @@ class Callbacks:
         self._thread_id: int | None = None
 
     def put(self, callback: Callable[[], object]) -> None:
-        """Queue a callback. If there can be no thread, `wait` calls it."""
+        """Queue a callback. If no thread can be started, `wait` calls it."""
         self._queue.put(callback)
         self._worker.start(self._call_until_idle, self._has_work)
 
@@ -163,7 +163,7 @@ class Unfinished(Protocol):
 
 
 class ExitHooks:
-    """Finishes what was added in this process, in each of the ways in which a Python process ends in good order."""
+    """Calls `finish` on the objects that this process has added, in each way that a Python process can exit normally."""
 
     def __init__(self) -> None:
         self.have_run = False  # nothing waits for later messages
@@ -174,7 +174,7 @@ class ExitHooks:
             threading._register_atexit(self._run)  # type: ignore[attr-defined]  # as `concurrent.futures` does
 
     def add(self, unfinished: Unfinished, order: int) -> None:
-        """Finish this when the current process ends, the lowest `order` first."""
+        """Register an object to be finished when the current process exits. Lower `order` comes first."""
         self._added[unfinished] = (os.getpid(), order)
         # The pool processes of Celery end with `os._exit`, and announce that only with this signal.
         signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)

@@ -15,7 +15,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from node_runtime.client.history import boot_id, now_mono
-from node_runtime.client.writer import MOST_BYTES, make_room
+from node_runtime.client.writer import MAX_HISTORY_BYTES, make_room
 from node_runtime.protocol.messages import NodeId
 
 _BYTES_PER_MESSAGE = 240  # bytes of the `invoke` and `ok` lines of one message, without its text
@@ -23,7 +23,7 @@ _BYTES_PER_MESSAGE = 240  # bytes of the `invoke` and `ok` lines of one message,
 
 def room_for(clients: int, size: int) -> int:
     """Return how many messages of each client fit into the history."""
-    return MOST_BYTES // (clients * (_BYTES_PER_MESSAGE + size))
+    return MAX_HISTORY_BYTES // (clients * (_BYTES_PER_MESSAGE + size))
 
 
 class Notes:

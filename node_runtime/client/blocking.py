@@ -1,6 +1,6 @@
 """The blocking driver of a writer, for `Log` and `LogHandler`.
 
-A caller that is alone drives the writer itself, without a thread. A worker thread takes over when nobody waits for a message
+A single caller drives the writer itself, in its own thread. A worker thread takes over when nobody waits for a message
 (`post`, log records, a message whose call has timed out) or when calls overlap, and ends when it is no longer needed. Calls
 reach it through the writer's inbox without a lock, so that signal handlers and finalizers can make them.
 """
@@ -8,7 +8,6 @@ reach it through the writer's inbox without a lock, so that signal handlers and 
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 import socket
 import sys
@@ -28,10 +27,10 @@ from node_runtime.errors import NodeError
 T = TypeVar("T")
 
 _HANDOVER_S = 0.05  # how long a driving caller may take to notice the worker
-_FRESH_S = 0.001  # after an acknowledgement, the connection counts as open for so long without a check
-_GRACE_S = 0.5  # after a deadline, until a caller concludes that the driving thread is stuck
+_FRESH_S = 0.001  # after an acknowledgement, the connection counts as open for this long without a check
+_GRACE_S = 0.5  # how long after its deadline a caller concludes that the driving thread is stuck
 _NO_NODE_S = 1.0  # how long `drain` waits for a cluster that has never accepted a connection
-_GIVEN_UP_S = 5.0  # after a `drain` that failed, no other one waits for so long: a program that ends flushes several times
+_GIVEN_UP_S = 5.0  # after a failed `drain`, others return at once for this long: an exiting program flushes several times
 
 
 class PerProcess(Generic[T]):
@@ -54,7 +53,7 @@ class PerProcess(Generic[T]):
 
 
 class _Wakeup:
-    """Ends the worker's `wait`. It is closed with its last reference, so never while another thread sends on it."""
+    """Interrupts the worker's `wait`. It is closed with its last reference, so never while another thread sends on it."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()
@@ -120,10 +119,10 @@ class BlockingDriver:
         finally:
             call.is_abandoned = True
             if self.writer.is_busy and not self._worker.is_running():
-                self._wake_worker()  # a message with an unknown outcome goes on being sent
+                self._wake_worker()  # it keeps resending a message with an unknown outcome
 
     def submit(self, call: Call) -> bool:
-        """Leave a call to the worker. Return False if the caller has to `drain`, because no worker will finish it."""
+        """Hand a call to the worker. Return False if the caller has to `drain`, because no worker will finish it."""
         self.writer.inbox.append(call)
         self._worker_needed_until = time.monotonic() + IDLE_S
         return self._wake_worker() and not exit_hooks.have_run
@@ -133,7 +132,7 @@ class BlockingDriver:
         if self.is_interrupted:
             self.writer.inbox.append(Close())
         else:
-            self.run(Close(time.monotonic() + background.AT_EXIT))
+            self.run(Close(time.monotonic() + background.EXIT_TIMEOUT_S))
 
     def close_soon(self) -> None:
         """End the session after the unfinished calls, without waiting. For finalizers, which run in any thread or process."""
@@ -148,23 +147,24 @@ class BlockingDriver:
             self._wake_worker()
 
     def drain(self) -> str | None:
-        """Wait until all messages are acknowledged, for `AT_EXIT` seconds at most. If they are not, return the reason."""
+        """Wait until all messages are acknowledged, for at most `EXIT_TIMEOUT_S`. If they are not, return the reason."""
         if self.is_interrupted or sys.is_finalizing():
             return "the program cannot wait for the cluster at this point."
         if time.monotonic() < self._given_up_until and not self.writer.session.is_ready:
             return self._failure
-        deadline = time.monotonic() + background.AT_EXIT
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
         while True:
             was_located = self._locator.known is not None
-            limit = math.inf if self.writer.session.has_connected else time.monotonic() + _NO_NODE_S
-            call = Flush(min(deadline, limit))
+            call = Flush(deadline)
+            if not self.writer.session.has_connected:
+                call.deadline = min(deadline, time.monotonic() + _NO_NODE_S)
             self.run(call)
             if call.error is None:
                 return None
             if not isinstance(call.error, TimeoutError):
                 return self._give_up(str(call.error))
             if not was_located:  # the search has a time limit of its own
-                deadline = time.monotonic() + background.AT_EXIT
+                deadline = time.monotonic() + background.EXIT_TIMEOUT_S
             elif time.monotonic() >= deadline or self._is_refused_by_all():
                 return self._give_up(f"{call.error}.")
 
@@ -180,7 +180,7 @@ class BlockingDriver:
     # --- a step ---
 
     def _step(self, call: Call | None = None) -> float:
-        """Do all that needs no waiting, and return for how many seconds nothing more is due.
+        """Do everything that needs no waiting. Return the seconds until the next step is due.
 
         A caller passes its call, to return as soon as that is acknowledged, and to begin it without needless system calls.
         """
@@ -229,6 +229,7 @@ class BlockingDriver:
         done = threading.Lock()
         done.acquire()
         call.on_done = lambda _: done.release()
+        # If no thread can be started, drive the writer here.
         while not call.is_done and not self._wake_worker() and time.monotonic() < call.deadline:
             done.acquire(timeout=_HANDOVER_S)
             self._drive(call)
@@ -236,7 +237,7 @@ class BlockingDriver:
             done.acquire(timeout=max(0.0, min(call.deadline - time.monotonic(), threading.TIMEOUT_MAX)))
         while not call.is_done and not done.acquire(timeout=_GRACE_S):
             # The driving thread is stuck, in a signal handler or on a disk. The outcome is certain for a call that has not
-            # begun, and "unknown" is true of a message that has its number.
+            # begun, and "unknown" is correct for a message that has a sequence number.
             call.is_abandoned = True
             message = call.first_unacknowledged()
             if not call.session or message is None or message.seq:
@@ -264,7 +265,7 @@ class BlockingDriver:
         try:
             self._wakeup = _Wakeup()
             self._work_until_idle(self._wakeup)
-        except Exception as error:  # noqa: BLE001 - no descriptors left, or a bug; the calls get it (rule 54)
+        except Exception as error:  # noqa: BLE001 - no descriptors left, or a bug; passed on to the calls (invariant 54)
             with self._step_lock:
                 self.writer.abort(NodeError(f"the client stopped: {error!r}"))
                 self._sockets.reset(self.writer.session)

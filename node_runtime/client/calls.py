@@ -23,7 +23,7 @@ class Call:
         self.deadline = deadline
 
     def finish(self, error: Exception | None = None) -> None:
-        """End the call, unless it has ended."""
+        """End the call, unless it has already ended."""
         if self.is_done:
             return
         self.error = error
@@ -32,7 +32,7 @@ class Call:
             self.on_done(self)
 
     def postdate(self, time: int) -> None:
-        """Give the messages this time if theirs is earlier: a node needs an extra round wherever a session's times go back."""
+        """Raise the messages' times to at least `time`. A node needs an extra round whenever a session's times go back."""
         for message in self.messages:
             message.time = max(message.time, time)
 
@@ -42,7 +42,7 @@ class Call:
 
 
 class Append(Call):
-    """Appends the texts before the first invalid one; `fault` says what is wrong with that."""
+    """Appends the texts before the first invalid one; `text_error` says what is wrong with that one."""
 
     fault: str | None = None
 

@@ -3,7 +3,7 @@
     async with Client([Address("127.0.0.1", 5000)], "c1", last_seq=0) as client:
         ack = await client.append("hello")
 
-Without an acknowledgement the outcome is unknown (rule 37): the client never says "failed" of what may still happen.
+A message without an acknowledgement may still be written, so its outcome is unknown, never "failed" (invariant 37).
 """
 
 from __future__ import annotations
@@ -43,13 +43,16 @@ class OutcomeUnknownError(NodeError):
 
 
 class Client(AsyncDriver):
-    """One session. Not for more than one event loop; many tasks may append at once.
+    """One session, for one event loop. Many tasks may append at once.
 
-    `window` messages at most are unacknowledged at a time; more wait in `post`. `nodes` are the ids of the nodes at
-    `addresses`, for the history (default: their positions). `last_seq` is the highest number the session has used
-    (default: the nodes are asked); `invoked` the highest that is in the history already. A node that says nothing for
-    `silence_s` is left for the next one; the first one gets `patience_s` to come up. `on_ack` is called for every ack.
-    Nodes of another `cluster`, which may have come to an address whose node died, are left alone.
+    - `window`: the maximum number of unacknowledged messages. Further ones wait in `post`.
+    - `nodes`: the ids of the nodes at `addresses`, for the history. The default is their positions.
+    - `last_seq`: the highest sequence number that the session has used. By default the nodes are asked.
+    - `invoked`: the highest sequence number that is already in the history.
+    - `silence_s`: how long a node may take to answer before the client tries the next one.
+    - `patience_s`: how long the client waits for the first node to start.
+    - `on_ack`: called for every acknowledgement.
+    - `cluster`: the cluster's id. A node of another cluster, which may have taken over an address, is not used.
     """
 
     def __init__(
@@ -71,10 +74,10 @@ class Client(AsyncDriver):
         assert window >= 1
         if not is_session(session):
             raise ClientProtocolError("bad_session", f"session {session!r}: must be 1 to 64 letters, digits or _ . : -")
-        state = Session(session, last_seq, window=window, invoked=invoked, silence_s=silence_s, patience_s=patience_s)
-        state.set_cluster([*zip(nodes or range(len(addresses)), addresses, strict=True)], cluster, credentials.token)
-        state.history = history
-        super().__init__(state, credentials)
+        session_state = Session(session, last_seq, window=window, invoked=invoked, silence_s=silence_s, patience_s=patience_s)
+        session_state.set_cluster([*zip(nodes or range(len(addresses)), addresses, strict=True)], cluster, credentials.token)
+        session_state.history = history
+        super().__init__(session_state, credentials)
         self.session = session
         self._history = history
         self._on_ack = on_ack
@@ -88,7 +91,7 @@ class Client(AsyncDriver):
 
     @classmethod
     def with_access(cls, access: Access, session: str, **options: Any) -> Client:
-        """Make a client of the cluster that a file of `votesync access` describes. `options` are further arguments."""
+        """Return a client for the cluster of a file from `votesync access`. `options` go to the constructor."""
         nodes, addresses = zip(*access.nodes, strict=True)
         return cls(addresses, session, nodes=nodes, cluster=access.cluster, credentials=access.credentials, **options)
 
@@ -115,12 +118,12 @@ class Client(AsyncDriver):
 
     @property
     def turned_away(self) -> tuple[str, str] | None:
-        """Code and reason of the last node that could take nothing, until one can."""
+        """The error code and message of the last node that rejected the client, or None once a node accepts it."""
         return self._session.turned_away
 
     @property
     def last_seq(self) -> int:
-        """The highest number that was given out."""
+        """The highest sequence number that was assigned."""
         return self._session.acked_seq + len(self._session.pending)
 
     @property
@@ -132,27 +135,27 @@ class Client(AsyncDriver):
 
     @property
     def is_connected(self) -> bool:
-        """Whether a node has answered and is still there."""
+        """Whether a node has answered and is still connected."""
         return self._session.is_ready
 
     async def start(self) -> None:
-        """Start to connect; if the session's last number is not known, ask for it first, as long as it takes."""
-        state = self._session
-        if not state.knows_last_seq:
-            addresses = [address for _, address in state.failover.nodes]
-            state.acked_seq = await ask_last_seq(addresses, self.session, self._cluster, self._credentials)
-            state.knows_last_seq = True
+        """Start connecting. If the session's last sequence number is not known, first ask for it, without a timeout."""
+        session_state = self._session
+        if not session_state.knows_last_seq:
+            addresses = [address for _, address in session_state.failover.nodes]
+            session_state.acked_seq = await ask_last_seq(addresses, self.session, self._cluster, self._credentials)
+            session_state.knows_last_seq = True
         self._start()
 
     async def close(self) -> int:
-        """End, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
+        """Close the client, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
         try:
             return self._end_session()
         finally:
             await self._stop_and_wait()
 
     def stop(self) -> int:
-        """`close` without waiting until the tasks have ended."""
+        """Like `close`, but do not wait until the tasks have ended."""
         self._stop()
         return self._end_session()
 
@@ -164,10 +167,10 @@ class Client(AsyncDriver):
         return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
-        """Send one message and wait for its ack. `stamp` is its time, microseconds (default: now).
+        """Send one message and wait for its ack. `stamp` is its time in microseconds (default: now).
 
-        Raises: ClientProtocolError for what can never be taken; OutcomeUnknownError when `timeout` (seconds) passes
-        or the client is closed. After a timeout the message goes on being sent until the client is closed.
+        Raises: ClientProtocolError for a message that no node will accept; OutcomeUnknownError when `timeout` (seconds) passes
+        or the client is closed. After a timeout the client keeps resending the message until it is closed.
         """
         future: asyncio.Future[Ack] = asyncio.get_running_loop().create_future()
         try:
@@ -180,29 +183,29 @@ class Client(AsyncDriver):
     async def post(self, text: str, stamp: int | None = None, future: asyncio.Future[Ack] | None = None) -> int:
         """Send one message without waiting for its ack, only for room in the window. Return its number.
 
-        Raises: ClientProtocolError for what can never be taken; OutcomeUnknownError if the client is closed.
+        Raises: ClientProtocolError for a message that no node will accept; OutcomeUnknownError if the client is closed.
         """
         fault = text_fault(text)
         if fault is not None:
             raise ClientProtocolError("bad_text", f"message: {fault}")
         if stamp is not None and not 0 <= stamp <= MAX_TIME:
             raise ClientProtocolError("bad_time", f"time: must be microseconds from 0 to {MAX_TIME}")
-        state = self._session
-        if self._waiters or len(state.pending) + self._reserved >= state.window:
+        session_state = self._session
+        if self._waiters or len(session_state.pending) + self._reserved >= session_state.window:
             await self._wait_for_slot()
-        if state.error is not None:
-            raise state.error
-        assert state.knows_last_seq, "call start() first"
+        if session_state.error is not None:
+            raise session_state.error
+        assert session_state.knows_last_seq, "call start() first"
         self._last_time = max(time.time_ns() // 1000, self._last_time) if stamp is None else stamp
         message = Message(text, self._last_time)
-        state.add((message,))
+        session_state.add((message,))
         if future is not None:
             self._futures[message] = future
         self._pump_soon()
         return self.last_seq
 
     def withdraw(self, future: asyncio.Future[Ack]) -> bool:
-        """Take back the message that was posted with this future; False if a node may have it. Later messages move up."""
+        """Withdraw the message of this future; later ones are renumbered. Return False if a node may have it."""
         messages = [message for message, known in self._futures.items() if known is future]
         if not self._session.withdraw(messages):
             return False
@@ -232,24 +235,24 @@ class Client(AsyncDriver):
     # --- the driver ---
 
     def linked(self, link: Link, last_seq: int = 0) -> None:
-        """Send all that is not acknowledged on a link whose node has answered `hello` with `last_seq`."""
+        """Resend all unacknowledged messages on a link whose node has answered `hello` with `last_seq`."""
         self._session.start_sending(link, last_seq)
         self._pump_soon()
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one reply of a node."""
-        state = self._session
-        for message in state.receive(link, reply, time.monotonic()):
+        session_state = self._session
+        for message in session_state.receive(link, reply, time.monotonic()):
             ack = Ack(message.seq, message.round, message.offset, link.node)
             future = self._futures.pop(message, None)
             if future is not None and not future.done():
                 future.set_result(ack)
             if self._on_ack is not None:
                 self._on_ack(ack)
-        if state.error is not None:
-            self._give_up(state.error)
+        if session_state.error is not None:
+            self._give_up(session_state.error)
         self._wake_waiters()
-        while self._drained and not state.pending:
+        while self._drained and not session_state.pending:
             drained = self._drained.pop()
             if not drained.done():
                 drained.set_result(None)
@@ -275,10 +278,10 @@ class Client(AsyncDriver):
         return min(super()._wake_at(now), self._flush_at)
 
     def _fail(self, error: Exception) -> None:
-        why = f"the client stopped: {error!r}"
+        reason = f"the client stopped: {error!r}"
         if isinstance(error, OSError):
-            why = f"cannot write the history ({error.strerror}); free some disk space and start again"
-        self._give_up(OutcomeUnknownError(why))
+            reason = f"cannot write the history ({error.strerror}); free some disk space and start again"
+        self._give_up(OutcomeUnknownError(reason))
         self._stop()
 
     def _give_up(self, error: NodeError) -> None:

@@ -1,4 +1,4 @@
-"""What lets a client in where nodes can be reached from other machines: the cluster's authority, and tokens."""
+"""A client's credentials for nodes that other machines can reach: the cluster's certificate authority, and tokens."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from node_runtime.tls import TlsError, client_context, identity, read_token
 
 
 class AccessError(NodeError):
-    """A file that should let a client in cannot be used."""
+    """An access file cannot be used."""
 
     exit_code = 2
 
 
 class Credentials(NamedTuple):
-    """How to know the nodes, and how to be known by them. Without any, connections are plain, as on one machine."""
+    """The TLS context that verifies the nodes, and the client's tokens. Without them, connections are unencrypted."""
 
     tls: ssl.SSLContext | None = None
     token: str | None = None
@@ -29,12 +29,15 @@ class Credentials(NamedTuple):
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> Credentials:
-        """What TLS_CA and CLIENT_TOKEN_FILE lead to.
+        """Load the files that TLS_CA and CLIENT_TOKEN_FILE name.
 
         Raises: TlsError if a file cannot be used.
         """
-        authority, token = env.get("TLS_CA"), env.get("CLIENT_TOKEN_FILE")
-        return cls(client_context(authority) if authority else None, read_token(token) if token else None)
+        authority_file = env.get("TLS_CA")
+        token_file = env.get("CLIENT_TOKEN_FILE")
+        tls = client_context(authority_file) if authority_file else None
+        token = read_token(token_file) if token_file else None
+        return cls(tls, token)
 
     def check(self, wire: asyncio.BaseTransport | asyncio.StreamWriter) -> None:
         """Check that a node is at the other end.
@@ -54,14 +57,14 @@ class Credentials(NamedTuple):
         except TlsError as error:
             raise ClientProtocolError("no_node", str(error)) from None
         if role != "node":
-            raise ClientProtocolError("no_node", f"this is no node, but has the certificate of a {role}")
+            raise ClientProtocolError("no_node", f"not a node: it has the certificate of a {role}")
 
 
 PLAIN = Credentials()
 
 
 class Access(NamedTuple):
-    """The content of a file that `votesync access` wrote: where the nodes of a cluster are, and what lets a client in."""
+    """The content of a file from `votesync access`: the cluster's id, the nodes' addresses, and the credentials."""
 
     cluster: str | None
     nodes: tuple[tuple[NodeId, Address], ...]
@@ -69,12 +72,12 @@ class Access(NamedTuple):
 
 
 def read_access(path: str) -> Access:
-    """Read a file of `votesync access`.
+    """Read a file from `votesync access`.
 
-    Raises: AccessError if it is none.
+    Raises: AccessError if it is unreadable or invalid.
     """
     try:
-        with open(path, "rb") as file:  # json finds the encoding: PowerShell redirects to UTF-16
+        with open(path, "rb") as file:  # json detects the encoding: PowerShell redirects output as UTF-16
             return understood(json.load(file))
     except OSError as error:
         raise AccessError(f"cannot read {path}: {error.strerror}") from None
@@ -83,12 +86,11 @@ def read_access(path: str) -> Access:
 
 
 def understood(fields: Mapping[str, Any]) -> Access:
-    """The same from its content.
+    """Parse the JSON object of an access file.
 
     Raises: ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError.
     """
     nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
     tls = client_context(fields["authority"]) if fields["authority"] else None
-    return Access(
-        str(fields["cluster"]), tuple(sorted(nodes.items())), Credentials(tls, fields.get("token"), fields.get("read_token"))
-    )
+    credentials = Credentials(tls, fields.get("token"), fields.get("read_token"))
+    return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials)

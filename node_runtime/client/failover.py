@@ -11,7 +11,7 @@ from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 
 CONNECT_S = 2.0
-HOME_S = 2.0  # how often the session's own node is asked whether it is back
+HOME_S = 2.0  # how often the session's home node is probed while another node is in use
 BACKOFF_S = (0.0, 0.02, 0.05, 0.1, 0.2, 0.5)
 _MAX_REPLY = 1024 * 1024  # bytes; a longer line does not come from a node
 
@@ -19,7 +19,7 @@ _decode = json.JSONDecoder().raw_decode
 
 
 def backoff(failures: int, nodes: int) -> float:
-    """Return the seconds to wait after so many failures in a row: none until each node has been tried once."""
+    """Return the seconds to wait after this many consecutive failures: 0 until each node has been tried once."""
     return BACKOFF_S[min(failures // nodes, len(BACKOFF_S) - 1)]
 
 
@@ -52,20 +52,20 @@ class Link:
 
 
 class Failover:
-    """Tries the nodes in turn. The first is the session's own: it gets `patience_s` to start, and the session returns to it.
+    """Tries the nodes in turn. The first is the home node: it gets `patience_s` to start, and the session returns to it.
 
-    `link` carries the messages. While it leads to another node, `probe` asks the own node now and then whether it is back.
+    `link` carries the messages. While it leads to another node, `probe` periodically checks whether the home node is back.
     """
 
     def __init__(self, nodes: Sequence[tuple[NodeId, Address]], patience_s: float) -> None:
         self.nodes = nodes
         self.link: Link | None = None
         self.probe: Link | None = None
-        self.links: tuple[Link, ...] = ()  # those two; a new tuple after each change
+        self.links: tuple[Link, ...] = ()  # `link` and `probe`, if set; a new tuple after each change
         self.failures = 0  # since the last acknowledgement
         self._patience_s = patience_s
         self._patient_until: float | None = None
-        self._turn = 0
+        self._node_index = 0
         self._open_at = 0.0  # when the next link or probe is opened
 
     @property
@@ -86,13 +86,13 @@ class Failover:
         if self.link is not None:
             self._set_links(self.link, Link(*self.nodes[0], now + CONNECT_S))
             return
-        position = self._turn % len(self.nodes)
+        position = self._node_index % len(self.nodes)
         self._set_links(Link(*self.nodes[position], now + CONNECT_S), None)
         if position != 0:
             self._open_at = now + HOME_S
 
     def drop(self, link: Link, now: float) -> None:
-        """Give up a link or a probe, and schedule the next one."""
+        """Drop a link or a probe, and schedule the next one."""
         if link is self.probe:
             self._set_links(self.link, None)
             self._open_at = now + HOME_S
@@ -101,13 +101,13 @@ class Failover:
         if now < (self._patient_until or 0.0):
             self._open_at = now + backoff(self.failures, 1)
         else:
-            self._turn += 1
+            self._node_index += 1
             self._open_at = now + backoff(self.failures, len(self.nodes))
         self.failures += 1
 
     def return_home(self) -> None:
-        """Make the probe the link: the own node has answered, which it does only while it reaches a majority."""
-        self._turn = 0
+        """Make the probe the link: the home node has answered, which it does only while it reaches a majority."""
+        self._node_index = 0
         self.failures = 0
         self._set_links(self.probe, None)
 

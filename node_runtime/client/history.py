@@ -1,16 +1,16 @@
 """A client's history: what it sent and the replies, as evidence for `verify` (JSON Lines).
 
-    {"event":"begin","session","from","to","boot","mono","ts"}   a batch from..to (null: as many as come); again after a restart
+    {"event":"begin","session","from","to","boot","mono","ts"}   a batch from..to (null: no limit); repeated after a restart
     {"event":"invoke","session","seq","time","text","node","mono"}   written before the message is sent
-    {"event":"resend","session","from","to","node","mono"}   unacknowledged ones, sent once more, maybe elsewhere
-    {"event":"ok","session","seq","round","offset","mono"}   acknowledged; round and offset null where not told
+    {"event":"resend","session","from","to","node","mono"}   unacknowledged messages are sent again, maybe to another node
+    {"event":"ok","session","seq","round","offset","mono"}   acknowledged; round and offset are null if the reply had none
     {"event":"fail","session","seq","code","mono"}   refused: it can never be in the file
-    {"event":"unknown","session","seq","mono"}   the client ended without an answer; it may be there (rule 37)
+    {"event":"unknown","session","seq","mono"}   the client ended without an answer, so it may be in the file (invariant 37)
     {"event":"done","session","acked","unknown","failed","complete","mono","ts"}
 
-`mono` is CLOCK_MONOTONIC in whole microseconds, comparable between histories with the same `boot`. An `ok` may follow
-an `unknown`, when a client that was stopped goes on: the last word counts. `begin`, `ok`, `fail` and `done` also have `line`,
-their own line number in the file, by which `verify` knows that no line before them is missing.
+`mono` is CLOCK_MONOTONIC in whole microseconds, comparable between histories with the same `boot`. An `ok` may follow an
+`unknown` when a stopped client resumes; the later event counts. `begin`, `ok`, `fail` and `done` also have `line`, their own
+line number in the file, from which `verify` knows that no line before them is missing.
 """
 
 from __future__ import annotations
@@ -29,38 +29,38 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.client.history_limit import MAX_BYTES, trim_history
 
-_PAUSE_S = 0.1
-_NUMBERED = ("begin", "fail", "done")
+_DISK_FULL_RETRY_S = 0.1
+_NUMBERED_EVENTS = ("begin", "fail", "done")
 _CHUNK = 1024 * 1024
 
 
 def now_mono() -> int:
-    """CLOCK_MONOTONIC, whole microseconds."""
+    """Return CLOCK_MONOTONIC in whole microseconds."""
     return time.monotonic_ns() // 1000
 
 
 def boot_id() -> str:
-    """What tells whether two monotonic clocks are one: the same for all processes and containers of one boot.
+    """Return an id of the monotonic clock, which is the same for all processes and containers of one boot.
 
-    Where the system does not name it, this process's clock is comparable with nobody's.
+    If the system has no boot id, return a random one, so that this clock is not compared with any other.
     """
     return platform.boot_id() or uuid.uuid4().hex
 
 
 def shared_dir(env: Mapping[str, str]) -> str | None:
-    """Where the histories of all clients are. A node with a copy of the file has its own SHARED_DIR, but common marks."""
-    marks = env.get("MARKS_DIR")
-    return os.path.dirname(marks) if marks else env.get("SHARED_DIR")
+    """Return the directory that all services share. With copies, SHARED_DIR is per node, but MARKS_DIR is common."""
+    markers_dir = env.get("MARKS_DIR")
+    return os.path.dirname(markers_dir) if markers_dir else env.get("SHARED_DIR")
 
 
 class History:
-    """Appends to one history file. What says that a message may have been sent is in the file before it is sent."""
+    """Appends to one history file. A message is recorded in the file before it is sent."""
 
-    patience_s = 60.0  # with a full disk
+    patience_s = 60.0  # how long `flush` retries while the disk is full
     max_bytes = MAX_BYTES
 
     def __init__(self, path: Path, session: str) -> None:
-        """Open or create.
+        """Open the file, or create it.
 
         Raises: OSError.
         """
@@ -72,69 +72,72 @@ class History:
         self.size = os.fstat(self._descriptor).st_size
         self._lines: list[str] = []
         self._flushed_lines = _count_lines(self._descriptor, self.size)
-        self._is_due = False
+        self._must_flush = False
         self._trim_at = self.max_bytes
 
     def begin(self, first: int, last: int | None, *, exclusive: bool = False) -> None:
-        """A batch starts, or goes on after a restart; `last` is None where nobody knows how many will come.
+        """Record that a batch starts, or resumes after a restart. `last` is None if its size is not known.
 
         `exclusive` states that no other client ever writes under this session's name.
-        If an earlier `done` were the last line after a power cut, all later messages would look invented: so this is fsynced.
+        The line is fsynced: if an earlier `done` were the last line after a power cut, all later messages would look invented.
         """
         continues = first > 1 or self.size > 0
         event = {"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": time.time()}
-        self._note(event | {"exclusive": True} if exclusive else event, now_mono())
+        if exclusive:
+            event["exclusive"] = True
+        self._add_event(event, now_mono())
         self.flush()
         if continues:
             with contextlib.suppress(OSError):  # a history that cannot be fsynced is no reason to send nothing
                 platform.sync_data(self._descriptor)
 
     def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None:
-        """The message is about to be sent; call `barrier` before it is."""
+        """Record that a message is about to be sent. Call `flush_before_send` before sending it."""
         self._lines.append(
             f'{{"event":"invoke","session":"{self.session}","seq":{seq},"time":{stamp},"text":{encode_basestring(text)},'
             f'"node":{node},"mono":{mono}}}\n'
         )
-        self._is_due = True
+        self._must_flush = True
 
     def resend(self, first: int, last: int, node: int, mono: int) -> None:
-        """Messages first..last, invoked before, are about to be sent to `node`."""
-        self._note({"event": "resend", "from": first, "to": last, "node": node}, mono)
-        self._is_due = True
+        """Record that the messages `first` to `last` are about to be sent again, to `node`."""
+        self._add_event({"event": "resend", "from": first, "to": last, "node": node}, mono)
+        self._must_flush = True
 
     def barrier(self) -> None:
-        """What is about to be sent is in the file when this returns."""
-        if self._is_due:
+        """Flush if a buffered line is about a message that will be sent next."""
+        if self._must_flush:
             self.flush()
 
     def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None:
-        """Acknowledged."""
-        where = f'"round":{"null" if index is None else index},"offset":{"null" if offset is None else offset}'
+        """Record an acknowledgement."""
+        location = f'"round":{"null" if index is None else index},"offset":{"null" if offset is None else offset}'
         line = self._flushed_lines + len(self._lines) + 1
-        self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{where},"mono":{mono},"line":{line}}}\n')
+        self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{location},"mono":{mono},"line":{line}}}\n')
 
     def fail(self, seq: int, code: str, mono: int) -> None:
-        """Refused for ever."""
-        self._note({"event": "fail", "seq": seq, "code": code}, mono)
+        """Record that a message was permanently refused."""
+        self._add_event({"event": "fail", "seq": seq, "code": code}, mono)
 
     def unknown(self, seq: int, mono: int) -> None:
-        """The client gives up; the message may be decided or not."""
-        self._note({"event": "unknown", "seq": seq}, mono)
+        """Record that the client gave up on a message, which may or may not be decided."""
+        self._add_event({"event": "unknown", "seq": seq}, mono)
 
     def done(self, acked: int, unknown: int, failed: int, *, complete: bool) -> None:
-        """The client ends; `complete` when its whole batch is acknowledged."""
+        """Record that the client ends, and flush. `complete` means that its whole batch is acknowledged."""
         counts = {"acked": acked, "unknown": unknown, "failed": failed}
-        self._note({"event": "done", **counts, "complete": complete, "ts": time.time()}, now_mono())
+        self._add_event({"event": "done", **counts, "complete": complete, "ts": time.time()}, now_mono())
         self.flush()
 
     def flush(self) -> None:
-        """Write what is buffered. After it the lines outlive the process. If the disk is full, wait for room.
+        """Write the buffered lines, so that they survive the process. If the disk is full, wait for free space.
 
-        Raises: OSError that names the file, for a full disk after `patience_s`.
+        Raises: OSError with the file's name; for a full disk, only after `patience_s`.
         """
-        lines, self._lines = self._lines, []
+        lines = self._lines
+        self._lines = []
         self._flushed_lines += len(lines)
-        self._is_due = False
+        self._must_flush = False
         data = memoryview("".join(lines).encode())
         self.size += len(data)
         deadline = time.monotonic() + self.patience_s
@@ -144,7 +147,7 @@ class History:
             except OSError as error:
                 if error.errno not in platform.FULL or time.monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
-                time.sleep(_PAUSE_S)
+                time.sleep(_DISK_FULL_RETRY_S)
         if self.size > self._trim_at:
             self._trim()
 
@@ -166,16 +169,16 @@ class History:
         self.flush()
         os.close(self._descriptor)
 
-    def _note(self, event: dict[str, Any], mono: int) -> None:
+    def _add_event(self, event: dict[str, Any], mono: int) -> None:
         line = {"event": event.pop("event"), "session": self.session, **event, "mono": mono}
-        if line["event"] in _NUMBERED:
+        if line["event"] in _NUMBERED_EVENTS:
             line["line"] = self._flushed_lines + len(self._lines) + 1
         self._lines.append(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n")
 
 
 @dataclass(slots=True)
 class Progress:
-    """How far a session came, by its history. `pending` are invoked and not acknowledged: seq -> (time, text)."""
+    """A session's progress according to its history. `pending` maps each unacknowledged seq to (time, text)."""
 
     first: int = 1
     last: int = 0
@@ -186,14 +189,16 @@ class Progress:
 
 
 def read_progress(lines: Iterable[bytes], session: str) -> Progress:
-    """Read a history; lines of other sessions and torn lines count nothing."""
+    """Read a session's progress from a history. Lines of other sessions and incomplete lines are ignored."""
     progress = Progress()
     for event in read_events(lines):
         if event.get("session") != session:
             continue
         match event:
             case {"event": "begin", "from": int(first), "to": int(last)}:
-                progress.first, progress.last, progress.complete = first, last, False
+                progress.first = first
+                progress.last = last
+                progress.complete = False
             case {"event": "invoke", "seq": int(seq), "time": int(stamp), "text": str(text)}:
                 progress.invoked = max(progress.invoked, seq)
                 if seq > progress.acked:
@@ -209,7 +214,7 @@ def read_progress(lines: Iterable[bytes], session: str) -> Progress:
 
 
 def read_events(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
-    """The objects on the lines; what is not one is passed over (a client may be killed while it writes)."""
+    """Yield the JSON object of each line. Other lines are skipped, because a client may be killed while it writes."""
     for line in lines:
         try:
             event = json.loads(line)
@@ -224,7 +229,7 @@ def _count_lines(descriptor: int, size: int) -> int:
 
 
 def _drop_torn_line(descriptor: int) -> None:
-    """Cut a half line at the end. Its message was not sent: the line is written before."""
+    """Remove an incomplete last line. Its message was not sent, because lines are written before sending."""
     size = end = os.fstat(descriptor).st_size
     while end > 0:
         start = max(0, end - 65536)

@@ -22,24 +22,24 @@ def trim_history(path: Path, session: str) -> None:
 
     Raises: OSError.
     """
-    draft = path.with_name(f".{path.name}.new")
+    temporary_path = path.with_name(f".{path.name}.new")
     with path.open("rb") as stream:
         cut = _find_cut(stream, session)
         if cut is None:
             return
         offset, first = cut
-        begin = _begin_before(stream, session, offset) | {"from": first}
+        begin = _find_last_begin(stream, session, offset) | {"from": first}
         stream.seek(offset)
         try:
-            with draft.open("wb") as out:
-                out.write(json.dumps(begin, separators=(",", ":")).encode() + b"\n")
-                shutil.copyfileobj(stream, out)
-                out.flush()
-                platform.sync_data(out.fileno())
+            with temporary_path.open("wb") as output:
+                output.write(json.dumps(begin, separators=(",", ":")).encode() + b"\n")
+                shutil.copyfileobj(stream, output)
+                output.flush()
+                platform.sync_data(output.fileno())
         except OSError:
-            draft.unlink(missing_ok=True)
+            temporary_path.unlink(missing_ok=True)
             raise
-    draft.replace(path)
+    temporary_path.replace(path)
 
 
 def _find_cut(stream: BinaryIO, session: str) -> tuple[int, int] | None:
@@ -47,7 +47,7 @@ def _find_cut(stream: BinaryIO, session: str) -> tuple[int, int] | None:
     stream.seek(os.fstat(stream.fileno()).st_size // 2)
     stream.readline()  # the rest of a line
     cut = None
-    for offset, event in _events(stream, session, b""):
+    for offset, event in _read_session_events(stream, session, b""):
         match event:
             case {"event": "invoke", "seq": int(seq)} if cut is None:
                 cut = offset, seq
@@ -56,21 +56,23 @@ def _find_cut(stream: BinaryIO, session: str) -> tuple[int, int] | None:
     return None
 
 
-def _begin_before(stream: BinaryIO, session: str, end: int) -> dict[str, Any]:
-    """Return the last `begin` before an offset, without what would claim that the history is complete."""
+def _find_last_begin(stream: BinaryIO, session: str, end: int) -> dict[str, Any]:
+    """Return the last `begin` before an offset, without the fields that would claim that the history is complete."""
     stream.seek(0)
     begin: dict[str, Any] = {"event": "begin", "session": session}
-    for offset, event in _events(stream, session, b'"event":"begin"'):
+    for offset, event in _read_session_events(stream, session, b'"event":"begin"'):
         if offset >= end:
             break
         is_same_batch = "batch_from" in begin and begin.get("to") == event.get("to")
-        batch_from = begin["batch_from"] if is_same_batch else event.get("batch_from", event.get("from"))
+        batch_from = event.get("batch_from", event.get("from"))
+        if is_same_batch:
+            batch_from = begin["batch_from"]
         begin = {name: value for name, value in event.items() if name not in {"line", "exclusive"}}
         begin["batch_from"] = batch_from
     return begin
 
 
-def _events(stream: BinaryIO, session: str, needle: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
+def _read_session_events(stream: BinaryIO, session: str, needle: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield the session's events on the remaining lines that contain `needle`, each with its offset."""
     offset = stream.tell()
     for line in stream:
@@ -78,7 +80,7 @@ def _events(stream: BinaryIO, session: str, needle: bytes) -> Iterator[tuple[int
             try:
                 event = json.loads(line)
             except ValueError:
-                event = None  # half a line of a client that was killed
+                event = None  # an incomplete line of a client that was killed
             if isinstance(event, dict) and event.get("session") == session:
                 yield offset, event
         offset += len(line)

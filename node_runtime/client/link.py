@@ -17,7 +17,7 @@ from node_runtime.protocol.config import Address
 
 __all__ = ["CONNECT_S", "NOT_LET_IN", "AsyncDriver", "ask_last_seq", "backoff"]
 
-NOT_LET_IN = frozenset({"no_token", "wrong_token"})  # what a node answers to a client without the right credentials
+NOT_LET_IN = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 
 
 class _Connection(asyncio.Protocol):
@@ -66,7 +66,7 @@ class AsyncDriver:
         self._task: asyncio.Task[None] | None = None  # while the driver runs
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
-        self._is_pump_due = False
+        self._is_pump_scheduled = False
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
         """Process one reply of a node."""
@@ -74,16 +74,16 @@ class AsyncDriver:
 
     def pump(self) -> None:
         """Do what is due: open and close connections, send messages, and set the timer."""
-        self._is_pump_due = False
+        self._is_pump_scheduled = False
         if self._task is None:
             return
         try:
             now = time.monotonic()
             self._advance(now)
-            self._match_connections()
+            self._sync_connections()
             self._send(now)
             self._set_timer(now)
-        except Exception as error:  # noqa: BLE001 - a bug or a full disk; the waiting callers get it (rule 54)
+        except Exception as error:  # noqa: BLE001 - a bug or a full disk; passed on to the callers (invariant 54)
             self._fail(error)
 
     def _advance(self, now: float) -> None:
@@ -118,7 +118,8 @@ class AsyncDriver:
             self._timer.cancel()
         self._timer_at = math.inf
         while self._connections:
-            self._connections.popitem()[1].close()
+            _, connection = self._connections.popitem()
+            connection.close()
 
     async def _stop_and_wait(self) -> None:
         tasks = [connection.opening for connection in self._connections.values()]
@@ -129,11 +130,11 @@ class AsyncDriver:
 
     def _pump_soon(self) -> None:
         """Pump once after the tasks that are ready now, so that their messages share a request."""
-        if self._task is not None and not self._is_pump_due:
-            self._is_pump_due = True
+        if self._task is not None and not self._is_pump_scheduled:
+            self._is_pump_scheduled = True
             self._task.get_loop().call_soon(self.pump)
 
-    def _match_connections(self) -> None:
+    def _sync_connections(self) -> None:
         links = self._session.failover.links
         if links == tuple(self._connections):
             return
@@ -211,9 +212,9 @@ async def ask_last_seq(
 ) -> int:
     """Return the highest decided number of a session, from the first node that answers.
 
-    Waits as long as it takes; use `asyncio.timeout` to limit it.
+    There is no timeout; use `asyncio.timeout` for one.
 
-    Raises: ClientProtocolError if a node does not let this client in.
+    Raises: ClientProtocolError if a node rejects the credentials.
     """
     assert addresses, "no addresses given"
     query = Session(session, None, silence_s=CONNECT_S)

@@ -1,7 +1,7 @@
-"""`votesync.open`: a log that many programs write, for threads (`Log`) and for asyncio (`AsyncLog`), with the same words.
+"""`votesync.open` and the logs that it returns: `Log` for threads and `AsyncLog` for asyncio, with the same methods.
 
-An append returns once the message is in the file. Its error says what is known: `NotWritten` (it is not in the file and will
-not be) or `Unknown` (nobody can know yet). A `Log` may be used by many threads; a forked process gets a session of its own.
+An append returns once the message is in the file. If it fails, it raises `NotWritten` (the message is not in the file and never
+will be) or `Unknown` (the outcome is not known yet). Threads may share a `Log`; a forked process gets its own session.
 """
 
 from __future__ import annotations
@@ -36,15 +36,15 @@ _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
 
 
 class NotWritten(NodeError):
-    """The message is not in the file, and will not be. Sending it again cannot double it."""
+    """The message is not in the file, and will not be. Sending it again cannot create a duplicate."""
 
     written: Sequence[Entry] = ()  # the messages of `append_all` before this one
 
 
 class Unknown(NodeError):
-    """The message may be in the file, or may still get there: `log.is_written(error)` tells later.
+    """The message may be in the file, or may still be written. `log.is_written(error)` checks that later.
 
-    `session` and `seq` say which one it is. Until the log is closed, it goes on being sent.
+    `session` and `seq` identify the message. The log keeps resending it until the log is closed.
     """
 
     written: Sequence[Entry] = ()  # the messages of `append_all` before this one
@@ -56,13 +56,14 @@ class Unknown(NodeError):
 
 
 def open(where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True) -> Log:
-    """Open the log of a cluster: of this directory, of another one, of an access file, or at `host:port,host:port`.
+    """Open the log of a cluster.
 
-    Without `where`, $VOTESYNC says it, or else it is this directory. `session` is the writer's name in the file; programs that
-    run at the same time need different ones, so by default each gets a new one. `timeout` is that of each call, in seconds.
-    `history`: where the shared file is on this machine, note next to it what was sent, so that `votesync verify` can check it.
+    `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
+    current directory. `session` is the writer's name in the file. Programs that run at the same time need different names, so
+    by default each gets a new one. `timeout` is the default for each call, in seconds. With `history`, the log records what it
+    sends next to the shared file, if that is on this machine, so that `votesync verify` can check it.
 
-    Raises: NoClusterError, AccessError; ValueError for a name that no session can have.
+    Raises: NoClusterError, AccessError; ValueError for an invalid session name.
     """
     log = Log(where, session=session, timeout=timeout, history=history)
     log._settings.locator.place()
@@ -70,7 +71,7 @@ def open(where: Where = None, *, session: str | None = None, timeout: float = TI
 
 
 def open_async(where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True) -> AsyncLog:
-    """The same for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
+    """Like `open`, for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
     log = AsyncLog(where, session=session, timeout=timeout, history=history)
     log.locator.place()
     return log
@@ -106,7 +107,7 @@ class _AsyncWriter(AsyncDriver):
         await self._stop_and_wait()
 
     def close_soon(self) -> None:
-        """End a session that nobody has closed: from any thread, in a forked process, or after its event loop has ended."""
+        """End a session that was not closed. Safe in any thread, in a forked process, and after the event loop has ended."""
         if self.pid != os.getpid():
             return
         with contextlib.suppress(RuntimeError):  # the loop is closed, and the connection with it
@@ -149,14 +150,14 @@ class AsyncLog:
         self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
 
     def _driver(self) -> _AsyncWriter:
-        """Return the driver for this process and event loop. That of another one has a connection that cannot be used here."""
+        """Return the driver for this process and event loop. A connection cannot be used across either."""
         driver = self._current
         if driver is not None and driver.pid == os.getpid():
             if driver.loop is asyncio.get_running_loop():
                 return driver
             if driver.loop.is_running():
                 raise RuntimeError(
-                    "this log is in use by another event loop; open one for each, or share that of `votesync.open`"
+                    "this log is in use by another event loop; open one log per event loop, or use `votesync.open`"
                 )
         if self._finalizer is not None:
             self._finalizer()
@@ -169,7 +170,9 @@ class AsyncLog:
     def session(self) -> str:
         """The name under which this program writes now; empty before its first message."""
         driver = self._current
-        return driver.session_name if driver is not None and driver.pid == os.getpid() else ""
+        if driver is None or driver.pid != os.getpid():
+            return ""
+        return driver.session_name
 
     async def __aenter__(self) -> AsyncLog:
         return self
@@ -190,16 +193,16 @@ class AsyncLog:
         return (await self.append_all([text], timeout=timeout))[0]
 
     async def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
-        """Append messages in this order; they are on their way together.
+        """Append messages in this order; they are sent without waiting for each other.
 
         Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
         call = _append_call(texts, self.timeout if timeout is None else timeout)
         await self._driver().run(call)
-        return _entries_of(call)
+        return _entries_or_raise(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
-        """Append a message without waiting: the task has its entry, or the error of `append`."""
+        """Append a message without waiting. Return a task that yields its entry, or raises as `append` does."""
         posts = self._driver().posts
         task = asyncio.create_task(self.append(text, timeout=timeout))
         posts.add(task)
@@ -207,9 +210,9 @@ class AsyncLog:
         return task
 
     async def is_written(self, error: Unknown) -> bool:
-        """Return whether a message whose outcome was unknown is in the file by now. A no may still become a yes.
+        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
 
-        Raises: TimeoutError if no node can say.
+        Raises: TimeoutError if no node answers.
         """
         access = self.locator.place().access
         async with asyncio.timeout(self.timeout):
@@ -217,9 +220,9 @@ class AsyncLog:
             return await ask_last_seq(addresses, error.session, access.cluster, access.credentials) >= error.seq
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
-        """Return everybody's entries, in the one order: all that were acknowledged so far, and with `follow` those to come.
+        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
 
-        `after` is an entry that was read before, or its offset; the entries behind it are returned.
+        `after` is an entry that was read before, or its offset; only later entries are returned.
 
         Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
@@ -242,7 +245,7 @@ class AsyncLog:
             raise call.error
 
     async def close(self) -> None:
-        """End, and cancel unfinished posts. What is on its way may be written or not."""
+        """Close the log and cancel unfinished posts. Messages in flight may or may not be written."""
         driver = self._driver()
         for post in driver.posts:
             post.cancel()
@@ -250,14 +253,14 @@ class AsyncLog:
 
 
 class _Post(Future[Entry]):
-    """The future of `Log.post`. Its callbacks do not run in the worker, so they may use the log and take their time."""
+    """The future of `Log.post`. Its callbacks do not run in the worker, so they may use the log and block."""
 
     def __init__(self, callbacks: Callbacks) -> None:
         super().__init__()
         self._callback_thread = callbacks
 
     def cancel(self) -> bool:
-        """Do nothing: True would say that the message is not written, which nobody knows."""
+        """Do not cancel: returning True would claim that the message is not written, which is not known."""
         return self.cancelled()
 
     def add_done_callback(self, fn: Callable[[Future[Entry]], object]) -> None:
@@ -267,13 +270,13 @@ class _Post(Future[Entry]):
             super().add_done_callback(lambda future: self._callback_thread.put(partial(fn, future)))
 
     def settle(self, call: Append) -> None:
-        """Take the result of a finished call."""
+        """Set the future's result from a finished call."""
         if isinstance(call.error, Closed):
             super().cancel()
             self.set_running_or_notify_cancel()
             return
         try:
-            self.set_result(_entries_of(call)[0])
+            self.set_result(_entries_or_raise(call)[0])
         except Exception as error:  # noqa: BLE001 - the future passes it on
             self.set_exception(error)
 
@@ -292,14 +295,16 @@ class _BlockingWriter(BlockingDriver):
         if posts:
             self.drain()
             self._reported.update(posts)
-        left = sum(not post.cancelled() and (not post.done() or post.exception() is not None) for post in posts)
-        if left:
-            sys.stderr.write(f"votesync: {left} posted message{'s' * (left != 1)} may be lost: no acknowledgement came.\n")
-        self.callbacks.wait(background.AT_EXIT)
+        unacknowledged = [post for post in posts if not post.cancelled() and (not post.done() or post.exception() is not None)]
+        if unacknowledged:
+            count = len(unacknowledged)
+            noun = "message" if count == 1 else "messages"
+            sys.stderr.write(f"votesync: {count} posted {noun} may be lost: no acknowledgement came.\n")
+        self.callbacks.wait(background.EXIT_TIMEOUT_S)
 
 
 class Log:
-    """A log for programs without asyncio; see `open`. Threads may share it, and other processes may be sent it."""
+    """A log for programs without asyncio; see `open`. Threads may share it, and it can be pickled for other processes."""
 
     def __init__(
         self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
@@ -308,7 +313,7 @@ class Log:
         self._timeout = _NO_LIMIT if timeout is None else timeout
         self._drivers: PerProcess[_BlockingWriter] = PerProcess()
         self._key = os.urandom(8).hex()
-        _logs[self._key] = self
+        _logs_by_key[self._key] = self
 
     def __reduce__(self) -> tuple[Any, ...]:
         settings = self._settings
@@ -350,7 +355,7 @@ class Log:
         return self.append_all([text], timeout=timeout)[0]
 
     def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
-        """Append messages in this order; they are on their way together, which is much faster than one by one.
+        """Append messages in this order; they are sent without waiting for each other, which is much faster than `append`.
 
         Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
         """
@@ -363,10 +368,10 @@ class Log:
                 spare.run(call)
         else:
             driver.run(call)
-        return _entries_of(call)
+        return _entries_or_raise(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
-        """Append a message without waiting: the future has its entry, or the error of `append`."""
+        """Append a message without waiting. Return a future that yields its entry, or raises as `append` does."""
         driver = self._drivers.get() or self._new_driver()
         post = _Post(driver.callbacks)
         try:
@@ -381,16 +386,16 @@ class Log:
         return post
 
     def is_written(self, error: Unknown) -> bool:
-        """Return whether a message whose outcome was unknown is in the file by now. A no may still become a yes.
+        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
 
-        Raises: TimeoutError if no node can say.
+        Raises: TimeoutError if no node answers.
         """
         return query_last_seq(self._settings.locator.place(), error.session, self._timeout) >= error.seq
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
-        """Return everybody's entries, in the one order: all that were acknowledged so far, and with `follow` those to come.
+        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
 
-        `after` is an entry that was read before, or its offset; the entries behind it are returned.
+        `after` is an entry that was read before, or its offset; only later entries are returned.
 
         Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
@@ -416,26 +421,26 @@ class Log:
         driver.callbacks.wait(call.deadline - time.monotonic())
 
     def close(self) -> None:
-        """End, and cancel unfinished posts. What is on its way may be written or not; call `flush` first."""
+        """Close the log and cancel unfinished posts. Messages in flight may or may not be written; call `flush` first."""
         driver = self._drivers.get()
         if driver is not None:
             driver.close()
 
 
-_logs: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()
+_logs_by_key: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()
 
 
 @lru_cache(maxsize=64)
 def _received(key: str, opener: int, where: str, session: str | None, timeout: float, history: bool) -> Log:
-    """Return a log that was pickled. A worker gets the same one with each task, and so writes in one session."""
-    log = _logs.get(key) or Log(where, session=session, timeout=timeout, history=history)
+    """Unpickle a log. A worker process gets the same object with each task, so that it writes in one session."""
+    log = _logs_by_key.get(key) or Log(where, session=session, timeout=timeout, history=history)
     log._key = key
     log._settings.opener = opener
     return log
 
 
 def _append_call(texts: Iterable[str], timeout: float) -> Append:
-    """Make the call for a batch. A generator runs here, in its caller's thread and before the time counts."""
+    """Make the call for a batch. A generator runs here, in the caller's thread and before the timeout starts."""
     if isinstance(texts, str):
         raise TypeError("append_all takes several messages; append takes one")
     batch = list(texts)
@@ -451,13 +456,13 @@ def _settle_post(posts: dict[_Post, Log], post: _Post, call: Call) -> None:
     del posts[post]
 
 
-def _entries_of(call: Append) -> list[Entry]:
+def _entries_or_raise(call: Append) -> list[Entry]:
     """Return the entries of a finished call.
 
     Raises: NotWritten or Unknown for the first message that is not acknowledged; NoClusterError, AccessError.
     """
     entries = []
-    sent_at = moment(call.messages[0].time if call.messages else 0)  # the messages of a call have one time
+    sent_at = moment(call.messages[0].time if call.messages else 0)  # all messages of a call have the same time
     for message in call.messages:
         if message.node is None:
             break

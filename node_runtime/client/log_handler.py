@@ -1,4 +1,4 @@
-"""`LogHandler`: the records of Python's `logging`, from many processes, in one file that the cluster writes."""
+"""`LogHandler`: a handler for Python's `logging` that writes the records of many processes to the shared file."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from node_runtime.client.writer import LOGGER, Settings
 
 __all__ = ["CAPACITY", "LogHandler", "one_line"]
 
-CAPACITY = 10_000  # records that wait for the cluster
+CAPACITY = 10_000  # the default limit on records that wait for the cluster
 
 
 class _RecordQueue(BlockingDriver):
@@ -36,20 +36,20 @@ class _RecordQueue(BlockingDriver):
         self._written = 0
         self._failed = 0
         self._announced = 0  # dropped records that a line in the file mentions, or will
-        self._reported = (0, 0)  # the counters at the last complaint on stderr
-        self._kept: list[str] = []  # not sent before the handler was closed
-        self._refusal = ""
+        self._reported = (0, 0)  # the counters at the last warning on stderr
+        self._unsent: list[str] = []  # not sent before the handler was closed
+        self._last_error = ""
 
     @property
     def dropped(self) -> int:
-        """How many records were given up."""
+        """How many records were dropped."""
         return self._overflowed + self._failed
 
     def put(self, text: str) -> None:
         """Queue a record, or count it as dropped."""
         has_worker = True
-        while self._kept:
-            has_worker = self._submit_text(self._kept.pop(0), self._record_done)
+        while self._unsent:
+            has_worker = self._submit_text(self._unsent.pop(0), self._record_done)
         if self._queued - self._written - self._failed >= self._capacity:
             self._overflowed += 1
         else:
@@ -65,14 +65,15 @@ class _RecordQueue(BlockingDriver):
             reason = self.drain()
         if reason is None and self.writer.is_busy and self.dropped:
             reason = self.drain()  # the line about dropped records was queued during the first one
-        left = self.dropped - self._announced
+        lost = self.dropped - self._announced
         if reason is not None:
-            left += self._queued - self._written - self._failed
-        if left and self._reported != (self._queued, self._overflowed):
+            lost += self._queued - self._written - self._failed
+        if lost and self._reported != (self._queued, self._overflowed):
             self._reported = (self._queued, self._overflowed)
-            why = reason or self._refusal or "the handler's capacity was exceeded."
+            explanation = reason or self._last_error or "the handler's capacity was exceeded."
             # Not through `logging`, whose only handler may be this one.
-            sys.stderr.write(f"votesync: {left} log record{'s' * (left != 1)} may be lost: {why}\n")
+            noun = "record" if lost == 1 else "records"
+            sys.stderr.write(f"votesync: {lost} log {noun} may be lost: {explanation}\n")
 
     def _submit_text(self, text: str, on_done: Callable[[Call], None]) -> bool:
         call = Append([text], time.time_ns() // 1000, math.inf)
@@ -87,9 +88,9 @@ class _RecordQueue(BlockingDriver):
                 self._submit_text(f"votesync: {missing} log records were dropped here", partial(self._notice_done, missing))
             self._written += 1
         elif isinstance(call.error, Closed) and not call.messages[0].seq:
-            self._kept.append(call.messages[0].text)
+            self._unsent.append(call.messages[0].text)
         else:
-            self._refusal = f"{call.error}."
+            self._last_error = f"{call.error}."
             self._failed += 1
 
     def _notice_done(self, missing: int, call: Call) -> None:
@@ -156,7 +157,7 @@ class LogHandler(logging.Handler):
             queue.finish()
 
     def close(self) -> None:
-        """Write what is left, and end the session.
+        """Write the remaining records, and end the session.
 
         A later record begins a new one: `logging.config` closes all handlers, even those that it leaves attached.
         """

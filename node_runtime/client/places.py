@@ -1,4 +1,4 @@
-"""Finds the cluster that a program writes to: that of a directory, or one that an access file or addresses name."""
+"""Finds the cluster that a program writes to, from a project directory, an access file or addresses."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import parse_peers
 
 VARIABLE = "VOTESYNC"
-_ASKING_S = 30.0
+_CLI_TIMEOUT_S = 30.0
 _ADDRESS = re.compile(r"[^/\\,\s]+:\d{1,5}\Z")
 
 Where = str | os.PathLike[str] | None
 
 
 class NoClusterError(NodeError):
-    """There is no cluster at the place that was named."""
+    """No cluster was found at the given location."""
 
 
 class ClusterPlace(NamedTuple):
-    """A cluster, and where on this machine its file and the clients' histories are; None if they are elsewhere."""
+    """How to reach a cluster, and the paths of its file and histories. These are None if not on this machine."""
 
     access: Access
     output: Path | None = None
@@ -35,14 +35,14 @@ class ClusterPlace(NamedTuple):
 
 
 class Locator:
-    """The place of a cluster, which may change when the cluster is started again."""
+    """Caches the location of a cluster, which may change when the cluster is restarted."""
 
     def __init__(self, where: Where) -> None:
         self.where = pinned(where)
         self.known: ClusterPlace | None = None
 
     def place(self) -> ClusterPlace:
-        """The place; the first call looks for it.
+        """Return the location. The first call looks it up.
 
         Raises: NoClusterError, AccessError.
         """
@@ -50,56 +50,69 @@ class Locator:
         return self.known
 
     def refresh(self) -> None:
-        """Look again."""
-        with contextlib.suppress(NodeError):  # a cluster that is down may well come back where it was
+        """Look the location up again, and keep the old one if that fails."""
+        with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
             self.known = locate(self.where)
 
 
 def pinned(where: Where) -> str:
-    """What `where` means now, whatever directory the program changes to later; default: $VOTESYNC, or this directory."""
-    named = os.fspath(where) if where is not None else os.environ.get(VARIABLE) or "."
-    return named if all(map(_ADDRESS.match, named.split(","))) else os.path.abspath(named)
+    """Return `where` in a form that does not depend on the current directory. The default is $VOTESYNC, or else `.`."""
+    if where is None:
+        where = os.environ.get(VARIABLE) or "."
+    target = os.fspath(where)
+    return target if _is_address_list(target) else os.path.abspath(target)
+
+
+def _is_address_list(text: str) -> bool:
+    return all(_ADDRESS.match(part) for part in text.split(","))
 
 
 def locate(where: Where = None) -> ClusterPlace:
-    """The cluster of a directory, of an access file, or at `host:port,host:port`.
+    """Find the cluster of a directory, of an access file, or at `host:port,host:port`.
 
     Raises: NoClusterError, AccessError.
     """
-    named = pinned(where)
-    if all(map(_ADDRESS.match, named.split(","))):
+    target = pinned(where)
+    if _is_address_list(target):
+        peers = ",".join(f"{node}={address}" for node, address in enumerate(target.split(",")))
         try:
-            nodes = parse_peers("addresses", ",".join(f"{node}={address}" for node, address in enumerate(named.split(","))))
+            nodes = parse_peers("addresses", peers)
         except ConfigError:
-            raise NoClusterError(f"{named} cannot be the nodes of a cluster. Name them as HOST:PORT,HOST:PORT.") from None
+            raise NoClusterError(f"{target} is not a valid list of nodes. Use HOST:PORT,HOST:PORT.") from None
         return ClusterPlace(Access(None, tuple(nodes.items()), PLAIN))
-    path = Path(named)
+    path = Path(target)
     if not path.exists():
-        raise NoClusterError(f"There is no {named}. Name a directory, a file of `votesync access`, or addresses as HOST:PORT.")
+        raise NoClusterError(f"There is no {target}. Name a directory, a file of `votesync access`, or addresses as HOST:PORT.")
     if path.is_file() and path.suffix not in (".yml", ".yaml"):
         return ClusterPlace(read_access(str(path)))
-    return _of_processes(path) or _of_project(path)
+    return _read_local_engine_state(path) or _ask_cli(path)
 
 
-def _of_processes(path: Path) -> ClusterPlace | None:
-    """The cluster of local processes of a directory, from the record of its engine; None where that does not say it all."""
-    records = [*(path / ".votesync" / "local").glob("*/state.json")] if path.is_dir() else []
-    if len(records) != 1 or os.environ.get("COMPOSE_PROJECT_NAME", records[0].parent.name) != records[0].parent.name:
+def _read_local_engine_state(path: Path) -> ClusterPlace | None:
+    """Return the cluster in the local engine's state file, which is faster than `_ask_cli`. None if that is not enough."""
+    if not path.is_dir():
+        return None
+    state_files = list((path / ".votesync" / "local").glob("*/state.json"))
+    if len(state_files) != 1:
+        return None
+    project_name = state_files[0].parent.name
+    if os.environ.get("COMPOSE_PROJECT_NAME", project_name) != project_name:
         return None
     try:
-        services = json.loads(records[0].read_text("utf-8"))["records"].values()
+        services = json.loads(state_files[0].read_text("utf-8"))["records"].values()
         nodes = [service["environment"] for service in services if service["role"] == "node"]
         addresses = {str(node["ID"]): f"127.0.0.1:{node['PORT']}" for node in nodes}
-        shared = {node["SHARED_DIR"] for node in nodes}
-        if len(shared) != 1 or any("TLS_CA" in node for node in nodes):
+        shared_dirs = {node["SHARED_DIR"] for node in nodes}
+        if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
         access = understood({"cluster": nodes[0]["CLUSTER"], "nodes": addresses, "authority": None, "token": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
         return None  # it is being written, or of another version
-    return ClusterPlace(access, Path(*shared) / "output.txt", Path(*shared) / "history")
+    shared_dir = Path(shared_dirs.pop())
+    return ClusterPlace(access, shared_dir / "output.txt", shared_dir / "history")
 
 
-def _python() -> str:
+def _find_python() -> str:
     """Return the interpreter of this program. Where Python is embedded, as in uWSGI, `sys.executable` is the server."""
     if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
         return sys.executable
@@ -111,29 +124,30 @@ def _python() -> str:
     raise NoClusterError(f"There is no Python in {sys.prefix} to look for the cluster with. Name a file of `votesync access`.")
 
 
-def _of_project(path: Path) -> ClusterPlace:
-    """Ask the command line, which knows what runs the cluster, and where."""
-    own = ["--file", str(path)] if path.is_file() else []
-    # With -P, a file of the project such as `secrets.py` does not take the place of a standard module.
-    command = [_python(), "-P", "-m", "votesync_cli", *own, "access", "--here", "--json"]
-    code = str(Path(__file__).resolve().parents[2])
+def _ask_cli(path: Path) -> ClusterPlace:
+    """Run `votesync access` to find the cluster of a project, whichever engine runs it."""
+    file_option = ["--file", str(path)] if path.is_file() else []
+    # With -P, a file of the project such as `secrets.py` does not shadow a standard module.
+    command = [_find_python(), "-P", "-m", "votesync_cli", *file_option, "access", "--here", "--json"]
+    package_root = str(Path(__file__).resolve().parents[2])
+    python_path = os.pathsep.join(filter(None, (package_root, os.environ.get("PYTHONPATH"))))
     try:
         process = subprocess.run(
             command,
-            cwd=None if own else path,
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (code, os.environ.get("PYTHONPATH"))))},
+            cwd=None if file_option else path,
+            env={**os.environ, "PYTHONPATH": python_path},
             capture_output=True,
             stdin=subprocess.DEVNULL,
             encoding="utf-8",
-            timeout=_ASKING_S,
+            timeout=_CLI_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NoClusterError(f"cannot look for a cluster in {path}: {error}") from None
     if process.returncode:
-        _, _, why = process.stderr.rpartition("votesync: ")  # behind lines of progress
-        raise NoClusterError(" ".join(why.split()) or f"no cluster in {path}")
+        _, _, reason = process.stderr.rpartition("votesync: ")  # progress lines may precede the error
+        raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}")
     access = json.loads(process.stdout)
-    return ClusterPlace(
-        understood(access), *(Path(access[name]) if access.get(name) else None for name in ("output", "history"))
-    )
+    output = Path(access["output"]) if access.get("output") else None
+    history = Path(access["history"]) if access.get("history") else None
+    return ClusterPlace(understood(access), output, history)

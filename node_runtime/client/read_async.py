@@ -15,7 +15,7 @@ from node_runtime.errors import ClientProtocolError
 
 
 def read_entries_async(locator: Locator, *, after: int | Entry | None, follow: bool, timeout: float) -> AsyncIterator[Entry]:
-    """Return the entries behind `after`, in the order of the log; with `follow`, also those to come.
+    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones.
 
     Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
     """
@@ -42,7 +42,7 @@ async def _read(locator: Locator, cursor: Cursor, *, follow: bool, timeout: floa
 
 
 class _Driver:
-    """Carries out the actions of one read."""
+    """Executes the actions of one read."""
 
     def __init__(self, locator: Locator) -> None:
         self._locator = locator
@@ -50,7 +50,7 @@ class _Driver:
         self._writer: asyncio.StreamWriter | None = None
 
     async def execute(self, action: machine.Action) -> object:
-        """Return the result of an action; for one on the connection, that may be an error."""
+        """Execute an action and return its result. A connection error is returned, not raised."""
         if action == machine.Locate(again=False) and self._locator.known is not None:
             return self._locator.known
         if isinstance(action, machine.Locate | machine.ReadFile):

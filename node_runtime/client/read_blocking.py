@@ -20,7 +20,7 @@ RECEIVE_SIZE = 64 * 1024
 
 
 def read_entries(locator: Locator, *, after: int | Entry | None, follow: bool, timeout: float) -> Iterator[Entry]:
-    """Return the entries behind `after`, in the order of the log; with `follow`, also those to come.
+    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones.
 
     Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
     """
@@ -37,7 +37,7 @@ def parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor) -> Iterat
 
 
 def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> Generator[bytes, None, None]:
-    """Yield the bytes of the log from `cursor` on. While nothing arrives, an empty chunk comes now and then."""
+    """Yield the bytes of the log from `cursor` on. While nothing arrives, yield an empty chunk periodically."""
     steps = start_read(cursor, follow=follow, timeout=timeout)
     result: object = None
     with closing(_Driver(locator)) as driver:
@@ -60,7 +60,7 @@ def start_read(cursor: Cursor, *, follow: bool, timeout: float) -> machine.Steps
 
 
 def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile) -> object:
-    """Carry out an action that needs no connection."""
+    """Execute an action that needs no connection."""
     if isinstance(action, machine.ReadFile):
         return read_chunk(find_furthest_copy(action.path), action.offset)
     if action.again:
@@ -69,14 +69,14 @@ def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile)
 
 
 class _Driver:
-    """Carries out the actions of one read."""
+    """Executes the actions of one read."""
 
     def __init__(self, locator: Locator) -> None:
         self._locator = locator
         self._socket: socket.socket | None = None
 
     def execute(self, action: machine.Action) -> object:
-        """Return the result of an action; for one on the connection, that may be an error."""
+        """Execute an action and return its result. A connection error is returned, not raised."""
         if isinstance(action, machine.Locate | machine.ReadFile):
             return execute_locally(self._locator, action)
         try:

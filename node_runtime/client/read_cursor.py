@@ -9,15 +9,15 @@ from __future__ import annotations
 
 from node_runtime.client.entries import Entry, LogReplaced, Parser
 
-_REMEMBERED = 512  # bytes, at least; more, so that they begin with a whole line
+_MIN_REMEMBERED = 512  # bytes; more are kept, so that they begin with a whole line
 _MAX_REMEMBERED = 32 * 1024  # no line that nodes write is this long
 
 
 class Cursor:
-    """Takes bytes of the log in order, and returns the new ones. It begins behind the entry or offset `after`."""
+    """Takes bytes of the log in order, and returns the new ones. It begins after the entry or offset `after`."""
 
     def __init__(self, after: int | Entry | None = None) -> None:
-        """Raises: TypeError, ValueError for what is no position."""
+        """Raises: TypeError, ValueError if `after` is not a position."""
         self._expected = after if isinstance(after, Entry) else None
         self._skips_entry = after is not None
         self._seen = b""
@@ -29,8 +29,10 @@ class Cursor:
         return self.start + len(self._seen)
 
     def is_within(self, end: int) -> bool:
-        """Whether a log that ends at `end` is long enough for everything that this reader has seen."""
-        return end > self.position if self._skips_entry else end >= self.position
+        """Return True if a log that ends at `end` is long enough for everything that this reader has seen."""
+        if self._skips_entry:  # the entry that `after` names must exist
+            return end > self.position
+        return end >= self.position
 
     def accept(self, offset: int, data: bytes) -> bytes:
         """Take `data`, which the log has at `offset`, and return the part that is new.
@@ -65,13 +67,14 @@ class Cursor:
         entry = next(parser.feed(data), None)
         if entry is None or entry.offset != self.start:
             raise self.mismatch("no message begins there")
-        if self._expected is not None and _content(entry) != _content(self._expected):
+        if self._expected is not None and _identity(entry) != _identity(self._expected):
             raise self.mismatch(f"it has another message at offset {self.start}")
-        return data.index(b"\n", data.index(b"\n") + 1) + 1
+        header_end = data.index(b"\n") + 1
+        return data.index(b"\n", header_end) + 1
 
     def _remember(self, new: bytes) -> None:
         seen = self._seen + new
-        latest_cut = max(0, len(seen) - _REMEMBERED)
+        latest_cut = max(0, len(seen) - _MIN_REMEMBERED)
         cut = seen.rfind(b"\n", 0, latest_cut) + 1
         if len(seen) - cut > _MAX_REMEMBERED:
             cut = latest_cut
@@ -79,8 +82,8 @@ class Cursor:
         self.start += cut
 
 
-def _content(entry: Entry) -> tuple[object, ...]:
-    """What an appended entry and the same one read back have in common."""
+def _identity(entry: Entry) -> tuple[object, ...]:
+    """Return the fields that are equal in an appended entry and the same entry when it is read back."""
     return entry.text, entry.session, entry.time
 
 

@@ -34,7 +34,8 @@ def find_furthest_copy(path: Path) -> Path:
 
     Each copy is a prefix of the longest, and a node acknowledges only what its own copy has.
     """
-    if not _COPY_DIRECTORY.fullmatch(path.parent.name) or (path.parent / ".votesync").exists():  # a shared file has its marks
+    has_markers = (path.parent / ".votesync").exists()  # only a shared file has the nodes' marker files next to it
+    if not _COPY_DIRECTORY.fullmatch(path.parent.name) or has_markers:
         return path
     return max(path.parent.parent.glob(f"node_*/{path.name}"), key=_size, default=path)
 

@@ -1,6 +1,6 @@
 """One read of the log, without I/O: which node to ask, when to give up on it, and when to use the local file instead.
 
-`Read.run` is a generator. It yields actions; a driver (`read_blocking`, `read_async`) carries each one out and sends back the
+`Read.run` is a generator. It yields actions; a driver (`read_blocking`, `read_async`) executes each one and sends back the
 result. The result of an action on a connection may be an error.
 """
 
@@ -22,12 +22,12 @@ from node_runtime.client.read_cursor import Cursor
 from node_runtime.protocol.config import Address
 
 MAX_REPLY = 256 * 1024  # bytes of a line from a node
-PATIENCE_S = 3.0  # silence after which a node is given up; nodes speak to following readers every second
+PATIENCE_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
 LOCAL_PATIENCE_S = 1.0  # how long nodes are tried if the file is on this machine
-POLL_S = 0.05  # between two looks at a local file that is followed
+POLL_S = 0.05  # between two reads of a local file that is followed
 _MAX_PATIENCE_S = 30.0
-_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
-_LOCAL_AFTER_REFUSAL_S = 60.0
+_FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
+_FOLLOW_LOCAL_AFTER_REFUSAL_S = 60.0
 _REPAIR_S = 5.0  # running nodes repair a file that was truncated within this time
 _PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5)  # after all nodes have failed once, twice, …
 _MIN_LOCATE_PAUSE_S = 1.0  # between two searches for the cluster, each of which may start a process
@@ -82,7 +82,7 @@ class Sleep:
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """Give the caller the next bytes of the log. While nothing arrives, this comes now and then without any."""
+    """Give the caller the next bytes of the log. While nothing arrives, it is sent periodically with no data."""
 
     data: bytes
 
@@ -96,7 +96,7 @@ class Cause(Enum):
     """Why a node did not serve a read."""
 
     SILENT = auto()  # it did not answer in time
-    UNREACHABLE = auto()  # nothing listens there, the connection broke, or it is no node
+    UNREACHABLE = auto()  # nothing listens there, the connection broke, or it is not a node
     UNAVAILABLE = auto()  # it answered that it cannot serve the read now
     TOO_OLD = auto()
     DENIED = auto()
@@ -140,20 +140,20 @@ class Read:
 
         Raises: LogReplaced, ReadDenied, TimeoutError; FileNotFoundError if the nodes are too old and the file is elsewhere.
         """
-        place: ClusterPlace = yield Locate(again=False)
+        location: ClusterPlace = yield Locate(again=False)
         self._note_progress()
         while True:
-            failures = yield from self._try_nodes(place)
+            failures = yield from self._try_nodes(location)
             if not failures:
                 return
             if self._should_locate(failures):
-                before = place
-                place = yield Locate(again=True)
-                if _describe(place.access) != _describe(before.access):
+                previous = location
+                location = yield Locate(again=True)
+                if _comparable(location.access) != _comparable(previous.access):
                     continue
-            refusal = _find_refusal(failures, len(place.access.nodes))
-            if place.output is not None:
-                is_long_enough = yield from self._read_file(place.output, is_refused=refusal is not None)
+            refusal = _find_refusal(failures, len(location.access.nodes))
+            if location.output is not None:
+                is_long_enough = yield from self._read_file(location.output, is_refused=refusal is not None)
                 if is_long_enough and not self._follow:
                     return
                 if is_long_enough:
@@ -170,19 +170,19 @@ class Read:
 
     def _deliver(self, data: bytes) -> Steps[None]:
         yield Deliver(data)
-        self._note_progress()  # afterwards: the time that the caller takes is no node's fault
+        self._note_progress()  # after the yield, so that the caller's time does not count as waiting for a node
 
     # --- over the network ---
 
-    def _try_nodes(self, place: ClusterPlace) -> Steps[list[NodeFailed]]:
+    def _try_nodes(self, location: ClusterPlace) -> Steps[list[NodeFailed]]:
         """Try each node once. Return why they failed, or an empty list if the read is complete."""
-        nodes = place.access.nodes
+        nodes = location.access.nodes
         failures: list[NodeFailed] = []
         while len(failures) < len(nodes):
             _, address = nodes[self._next_node % len(nodes)]
             progress_at = self._progress_at
             try:
-                yield from self._read_node(address, place.access, self._choose_patience(place))
+                yield from self._read_node(address, location.access, self._choose_patience(location))
             except NodeFailed as failure:
                 if self._progress_at != progress_at:
                     failures.clear()  # those before this node served are out of date
@@ -192,19 +192,20 @@ class Read:
             yield Disconnect()
             yield Deliver(b"")
             self._next_node += 1
-            if self._waited() >= (LOCAL_PATIENCE_S if self._can_use_file(place) else self._time_limit()):
+            limit = LOCAL_PATIENCE_S if self._can_use_file(location) else self._time_limit()
+            if self._seconds_without_progress() >= limit:
                 break
         return failures or [NodeFailed(Cause.UNREACHABLE, "the cluster has no nodes")]
 
-    def _can_use_file(self, place: ClusterPlace) -> bool:
-        """Whether the local file is there to fall back on: it has not just been tried in vain."""
-        return place.output is not None and not self._failed_passes
+    def _can_use_file(self, location: ClusterPlace) -> bool:
+        """Return True if there is a local file to fall back on, and it has not just been tried without success."""
+        return location.output is not None and not self._failed_passes
 
-    def _choose_patience(self, place: ClusterPlace) -> float:
+    def _choose_patience(self, location: ClusterPlace) -> float:
         """Return how long to wait for a node's first answer. A short timeout still has to leave time for a second node."""
-        patience = LOCAL_PATIENCE_S if self._can_use_file(place) else self._patience
+        patience = LOCAL_PATIENCE_S if self._can_use_file(location) else self._patience
         limit = self._time_limit()
-        return max(0.001, min(patience, limit / 2, limit - self._waited()))
+        return max(0.001, min(patience, limit / 2, limit - self._seconds_without_progress()))
 
     def _read_node(self, address: Address, access: Access, patience: float) -> Steps[None]:
         """Read from one node until the read is complete.
@@ -218,8 +219,10 @@ class Read:
         while True:
             received = _raise_if_failed((yield Receive(patience)))
             *lines, rest = (rest + received).split(b"\n")
-            if not received or len(rest) > MAX_REPLY:
-                raise NodeFailed(Cause.UNREACHABLE, "this is no node" if received else "the connection was closed")
+            if not received:
+                raise NodeFailed(Cause.UNREACHABLE, "the connection was closed")
+            if len(rest) > MAX_REPLY:
+                raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
             for line in lines:
                 reply = self._decode_reply(line)
                 if "end" in reply:
@@ -238,7 +241,7 @@ class Read:
                 self._locate_pause = _MIN_LOCATE_PAUSE_S
 
     def _decode_reply(self, line: bytes) -> dict[str, Any]:
-        """Return a reply that is no error.
+        """Return a successful reply.
 
         Raises: NodeFailed, LogReplaced.
         """
@@ -247,7 +250,7 @@ class Read:
         except (ValueError, RecursionError):
             reply = None
         if not isinstance(reply, dict):
-            raise NodeFailed(Cause.UNREACHABLE, "this is no node")
+            raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
         if reply.get("ok") is True:
             return reply
         code = str(reply.get("code"))
@@ -267,13 +270,13 @@ class Read:
         A file that is too short may only have lost its end, which the nodes know and repair. Running nodes that refuse to
         serve reads cannot be asked, so they get the time for a repair.
         """
-        until = self._clock() + (_LOCAL_AFTER_REFUSAL_S if is_refused else _LOCAL_S)
+        until = self._clock() + (_FOLLOW_LOCAL_AFTER_REFUSAL_S if is_refused else _FOLLOW_LOCAL_S)
         while True:
             offset = self._cursor.start
             data = yield ReadFile(path, offset)
             new = self._cursor.accept(offset, data)
             if not self._cursor.is_within(offset + len(data)):
-                if is_refused and self._waited() >= _REPAIR_S:
+                if is_refused and self._seconds_without_progress() >= _REPAIR_S:
                     raise self._cursor.mismatch(f"{path} ends before this reader's position")
                 return False
             yield from self._deliver(new)
@@ -287,17 +290,17 @@ class Read:
 
     # --- when all nodes have failed ---
 
-    def _waited(self) -> float:
+    def _seconds_without_progress(self) -> float:
         return self._clock() - self._progress_at
 
     def _time_limit(self) -> float:
         return float("inf") if self._follow else self._timeout
 
     def _should_locate(self, failures: list[NodeFailed]) -> bool:
-        """Whether to check if the cluster has moved: none of its nodes answered, and the last check was a while ago."""
+        """Return True if it is time to check whether the cluster has moved, because none of its nodes answered."""
         if any(failure.cause in (Cause.UNAVAILABLE, Cause.TOO_OLD) for failure in failures):
             return False
-        if self._clock() < self._locate_at or self._waited() >= self._time_limit():
+        if self._clock() < self._locate_at or self._seconds_without_progress() >= self._time_limit():
             return False
         self._locate_at = self._clock() + self._locate_pause
         self._locate_pause = min(2 * self._locate_pause, _MAX_LOCATE_PAUSE_S)
@@ -318,16 +321,16 @@ class Read:
         Raises: TimeoutError.
         """
         reason = next((failure for failure in failures if failure.cause is Cause.UNAVAILABLE), failures[0])
-        if self._waited() >= self._time_limit():
+        if self._seconds_without_progress() >= self._time_limit():
             raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
-        if self._follow and not self._has_warned and self._waited() >= min(PATIENCE_S, self._timeout):
+        if self._follow and not self._has_warned and self._seconds_without_progress() >= min(PATIENCE_S, self._timeout):
             self._has_warned = True
             logger.warning("votesync: no node serves the read (%s); still trying", reason)
         if any(failure.cause is Cause.SILENT for failure in failures):  # links may be slow, as in `live`
             self._patience = min(2 * self._patience, _MAX_PATIENCE_S)
         pause = _PAUSES_S[min(self._failed_passes, len(_PAUSES_S) - 1)]
         self._failed_passes += 1
-        yield Sleep(max(0.0, min(pause, self._time_limit() - self._waited())))
+        yield Sleep(max(0.0, min(pause, self._time_limit() - self._seconds_without_progress())))
 
 
 def _encode_request(access: Access, offset: int, *, follow: bool) -> bytes:
@@ -343,8 +346,8 @@ def _raise_if_failed(result: Any) -> Any:
     Raises: NodeFailed.
     """
     if isinstance(result, ssl.SSLCertVerificationError):
-        why = "its certificate is of another authority; get a new file from `votesync access`"
-        raise NodeFailed(Cause.DENIED, why)
+        reason = "its certificate is from another authority; get a new file from `votesync access`"
+        raise NodeFailed(Cause.DENIED, reason)
     if isinstance(result, TimeoutError):
         raise NodeFailed(Cause.SILENT, "no answer")
     if isinstance(result, Exception):
@@ -359,18 +362,18 @@ def _extract_data(reply: dict[str, Any], offset: int) -> bytes:
     """
     text = reply.get("data")
     if not isinstance(text, str) or reply.get("offset") != offset:
-        raise NodeFailed(Cause.UNREACHABLE, "this is no node")
+        raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
     return text.encode(errors="replace")
 
 
 def _find_refusal(failures: list[NodeFailed], node_count: int) -> NodeFailed | None:
-    """Return why the cluster refuses this read for good, if most of its nodes do."""
+    """Return why the cluster permanently refuses this read, if most of its nodes do."""
     refusals = [failure for failure in failures if failure.cause in _REFUSALS]
     if 2 * len(refusals) <= node_count:
         return None
     return min(refusals, key=lambda failure: _REFUSALS.index(failure.cause))
 
 
-def _describe(access: Access) -> tuple[object, ...]:
-    """What of an `Access` can be compared; its TLS context is a new object each time."""
+def _comparable(access: Access) -> tuple[object, ...]:
+    """Return the parts of an `Access` that can be compared. Its TLS context is a new object each time."""
     return access.cluster, access.nodes, access.credentials.read_token

@@ -8,7 +8,7 @@ import re
 from node_runtime.protocol.blocks import CONTROL
 from node_runtime.protocol.messages import MAX_MESSAGE
 
-_CUT = " … (cut) … "
+_CUT_MARKER = " … (cut) … "
 _JSON_STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
 _LINE_END = re.compile(r"[\r\n][ \t\r\n]*")
 _SHORTEST_STRING = 128  # bytes; strings of a JSON record are not cut below this, so keys and short values stay whole
@@ -32,6 +32,7 @@ def one_line(text: str) -> str:
 
 
 def _fits(line: str) -> bool:
+    # A character has at most 4 bytes, so a short line need not be encoded.
     return 4 * len(line) <= MAX_MESSAGE or len(line.encode()) <= MAX_MESSAGE
 
 
@@ -54,8 +55,8 @@ def _cut_middle(text: str, limit: int) -> str:
     data = text.encode(errors="backslashreplace")
     if len(data) <= limit:
         return text
-    half = (limit - len(_CUT.encode())) // 2
-    return data[:half].decode(errors="ignore") + _CUT + data[-half:].decode(errors="ignore")
+    half = (limit - len(_CUT_MARKER.encode())) // 2
+    return data[:half].decode(errors="ignore") + _CUT_MARKER + data[-half:].decode(errors="ignore")
 
 
 def _shorten_json(line: str) -> str | None:
@@ -71,9 +72,10 @@ def _shorten_json(line: str) -> str | None:
 
 
 def _cut_strings(line: str, limit: int) -> str:
-    def cut(match: re.Match[str]) -> str:
+    def cut_string(match: re.Match[str]) -> str:
         if 4 * len(match[0]) <= limit:
             return match[0]
-        return _escape_for_json(json.dumps(_cut_middle(json.loads(match[0]), limit), ensure_ascii=False))
+        shortened = _cut_middle(json.loads(match[0]), limit)
+        return _escape_for_json(json.dumps(shortened, ensure_ascii=False))
 
-    return _JSON_STRING.sub(cut, line)
+    return _JSON_STRING.sub(cut_string, line)

@@ -1,8 +1,8 @@
 """The state machine of a client session: message numbers, retries, and what is known of each message. No I/O.
 
 A session numbers its messages without gaps. After each reconnect it sends the unacknowledged ones again, in order and under the
-same numbers, and the nodes drop what they have already. So an acknowledgement means "exactly once", and a message that was sent
-without one has an unknown outcome (rule 37).
+same numbers, and the nodes drop what they already have. So an acknowledgement means "exactly once", and a message that was sent
+without one has an unknown outcome, because it may still be written (invariant 37).
 
 A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
@@ -22,7 +22,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 
-_BATCH = 4096  # messages that one call of `outgoing` returns at most
+_MAX_BATCH = 4096  # the maximum number of messages per call of `outgoing`
 
 
 class Message:
@@ -70,10 +70,11 @@ class Left(NamedTuple):
 
 
 class Session:
-    """One session. `last_seq` is the highest number that it has used; with None, the first node that answers says it.
+    """One session. `last_seq` is the highest number that it has used; if None, it comes from the first node.
 
-    Up to `window` messages are in flight. Messages up to `invoked` were sent by an earlier process. A node that owes an answer
-    is left after `silence_s`. With `renumbers`, the session continues at the end of a log that lacks its acknowledged messages.
+    Up to `window` messages are in flight. Messages up to `invoked` were sent by an earlier process. If a node does not answer
+    within `silence_s`, the next one is tried. With `renumbers`, the session accepts a log that lacks its acknowledged messages,
+    and continues after that log's last sequence number.
     """
 
     def __init__(
@@ -91,13 +92,13 @@ class Session:
         self.window = window
         self.failover = Failover((), patience_s)
         self.history: Recorder | None = None
-        self.events: list[Linked | Left] = []  # for the driver to take
+        self.events: list[Linked | Left] = []  # the driver removes them
         self.pending: deque[Message] = deque()  # not acknowledged; the first one has the number `acked_seq + 1`
         self.acked_seq = last_seq or 0
         self.knows_last_seq = last_seq is not None
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
-        self.turned_away: tuple[str, str] | None = None  # code and reason of the last node that took nothing, until one does
+        self.turned_away: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
@@ -122,7 +123,7 @@ class Session:
         self.pending.extend(messages)
 
     def withdraw(self, messages: Iterable[Message]) -> int:
-        """Take back those of these messages that no node can have, and return their count. Later messages move up."""
+        """Remove those of these messages that were never sent, and return their count. Later messages are renumbered."""
         unwanted = set(messages)
         sent = max(0, self._invoked - self.acked_seq)
         kept = deque(islice(self.pending, sent))
@@ -139,7 +140,7 @@ class Session:
         in_flight = link.sent_seq - self.acked_seq
         if in_flight >= len(self.pending) or in_flight >= self.window:
             return b""
-        messages = list(islice(self.pending, in_flight, min(self.window, in_flight + _BATCH)))
+        messages = list(islice(self.pending, in_flight, min(self.window, in_flight + _MAX_BATCH)))
         first = link.sent_seq + 1
         last = link.sent_seq + len(messages)
         history = self.history
@@ -190,7 +191,7 @@ class Session:
         return self._hello
 
     def drop(self, link: Link, now: float) -> None:
-        """Give up a link, because its connection has failed or its node is of no use."""
+        """Drop a link because its connection has failed or its node cannot serve the session."""
         if link not in self.failover.links:
             return
         self.failover.drop(link, now)
@@ -198,12 +199,14 @@ class Session:
             self.events.append(Left(link.node))
 
     def drop_untrusted(self, link: Link, now: float) -> None:
-        """Give up a link whose node has a certificate of another authority."""
-        why = f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
-        self.turned_away = ("wrong_authority", why)
+        """Drop a link whose node has a certificate from another authority."""
+        reason = (
+            f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
+        )
+        self.turned_away = ("wrong_authority", reason)
         self.drop(link, now)
         if not self.knows_last_seq:
-            self.stop(ClientProtocolError("wrong_authority", why))
+            self.stop(ClientProtocolError("wrong_authority", reason))
 
     # --- replies ---
 
@@ -249,7 +252,7 @@ class Session:
         self.events.append(Linked(link.node, missing))
 
     def _acknowledge(self, link: Link, seq: int, reply: dict[str, Any], now: float) -> list[Message]:
-        """Everything up to `seq` is in the file, because the messages of a session are decided in order."""
+        """Mark all messages up to `seq` as written, and return them. The messages of a session are decided in order."""
         acked = []
         last = min(seq, link.sent_seq)
         index = reply.get("round")
@@ -265,7 +268,10 @@ class Session:
             self.acked += 1
             self.acked_seq += 1
             acked.append(self.pending.popleft())
-        link.deadline = now + self._silence_s if link.sent_seq > self.acked_seq else math.inf
+        if link.sent_seq > self.acked_seq:
+            link.deadline = now + self._silence_s
+        else:
+            link.deadline = math.inf
         self.failover.note_success()
         return acked
 

@@ -27,7 +27,7 @@ _FAILURES = (OSError, UnicodeError, ClientProtocolError)  # refused, unreachable
 
 
 def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool:
-    """Wait until one of these descriptors is ready; return False if none is after so many seconds."""
+    """Wait until one of these descriptors is ready; return False if none is within `seconds`."""
     if hasattr(select, "poll"):  # `select` fails for descriptors above 1023
         poll = select.poll()
         for descriptor in readers:
@@ -83,7 +83,7 @@ class _Tls:
 
 
 class _Connection:
-    """The non-blocking socket of one link. It looks the host up, connects, and shakes hands; then it `is_open`."""
+    """The non-blocking socket of one link. It `is_open` after the host lookup, the connect and the TLS handshake."""
 
     def __init__(self, link: Link, credentials: Credentials) -> None:
         self.socket: socket.socket | None = None
@@ -201,7 +201,7 @@ class Sockets:
         self._connections: dict[Link, _Connection] = {}
 
     def receive(self, session: Session) -> None:
-        """Pass the replies that have arrived to the session, and go on opening connections."""
+        """Pass the replies that have arrived to the session, and continue opening connections."""
         for link, connection in self._connections.items():
             if not connection.is_open:
                 _continue_opening(session, link, connection)
@@ -219,7 +219,7 @@ class Sockets:
     def send(self, session: Session, credentials: Credentials, outgoing: Callable[[float], bytes], now: float) -> None:
         """Open and close connections as the session wants them, and send what `outgoing` returns."""
         if session.failover.links is not self._links:
-            self._match_connections(session, credentials)
+            self._sync_connections(session, credentials)
         readers = []
         writers = []
         self.max_wait_s = math.inf
@@ -246,7 +246,8 @@ class Sockets:
             session.drop(link, time.monotonic())
         self._links = ()
         while self._connections:
-            self._connections.popitem()[1].close()
+            _, connection = self._connections.popitem()
+            connection.close()
 
     def detach(self) -> None:
         """Forget the sockets without closing them: a forked process may have given their numbers to other files."""
@@ -254,7 +255,7 @@ class Sockets:
             if connection.socket is not None:
                 connection.socket.detach()
 
-    def _match_connections(self, session: Session, credentials: Credentials) -> None:
+    def _sync_connections(self, session: Session, credentials: Credentials) -> None:
         self._links = session.failover.links
         for link in self._connections.keys() - self._links:
             self._connections.pop(link).close()
@@ -275,12 +276,12 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
         session.drop(link, time.monotonic())
 
 
-def query_last_seq(place: ClusterPlace, name: str, timeout: float) -> int:
+def query_last_seq(location: ClusterPlace, name: str, timeout: float) -> int:
     """Return the highest decided number of a session, from the first node that answers.
 
-    Raises: TimeoutError; ClientProtocolError if a node does not let this client in.
+    Raises: TimeoutError; ClientProtocolError if a node rejects the credentials.
     """
-    access = place.access
+    access = location.access
     session = Session(name, None, silence_s=CONNECT_S)
     session.set_cluster(access.nodes, access.cluster, access.credentials.token)
     sockets = Sockets()

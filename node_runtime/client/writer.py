@@ -29,9 +29,9 @@ from node_runtime.protocol.messages import MAX_SESSION
 LOGGER = logging.getLogger("votesync.log")
 
 WINDOW = 1024  # messages in flight
-MOST_BYTES = 64 * 1024 * 1024  # of the finished histories of one program; one that is being written may have a quarter
-IN_USE_S = 600.0  # an unfinished history is left alone for so long after its last line
-FIRST_SEARCH_S = 1.0  # without a node, until the cluster is looked up again; it doubles with each search
+MAX_HISTORY_BYTES = 64 * 1024 * 1024  # for all finished histories of one program; an open one may use a quarter of this
+IN_USE_S = 600.0  # an unfinished history is not deleted within this time after its last line
+FIRST_SEARCH_S = 1.0  # how long no node may answer before the cluster is looked up again; doubles with each search
 MAX_SEARCH_S = 8.0
 
 
@@ -68,14 +68,14 @@ class Writer:
         self.inbox: deque[Call] = deque()
         self.session = Session("", 0)  # has no name until a call needs it
         self.credentials = PLAIN
-        self.notes: deque[tuple[int, str]] = deque()  # level and text of log records, for the driver to take
+        self.notes: deque[tuple[int, str]] = deque()  # level and text of records that the driver passes to `logging`
         self._settings = settings
         self._locator = settings.locator
         self._waiting: deque[Call] = deque()
         self._running: deque[Call] = deque()  # their messages are in the session
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
         self._history: History | None = None
-        self._has_linked = False  # this session
+        self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
         self._search: Job[object] | None = None
         self._search_at = math.inf
@@ -90,7 +90,7 @@ class Writer:
         return bool(self.session.pending) and self.session.error is None
 
     def wake_at(self, now: float) -> float:
-        """Return when `advance` has to be called at the latest."""
+        """Return the latest time at which `advance` must be called."""
         wake_at = self.session.failover.wake_at
         if self._deadlines:
             wake_at = min(wake_at, self._deadlines[0][0])
@@ -101,7 +101,7 @@ class Writer:
         return wake_at
 
     def advance(self, now: float) -> None:
-        """Finish the calls that are answered or late, and begin those that can begin."""
+        """Finish the calls that are answered or timed out, and begin those that can begin."""
         if self.session.events:
             self._handle_events()
         if self._running or self.session.acked != self._flushed_acks:
@@ -112,13 +112,13 @@ class Writer:
         if self._deadlines:
             self._expire(now)
         if self._search is not None or not self.session.is_ready:
-            self._follow_cluster(now)
+            self._search_cluster(now)
         while self._waiting and self._begin(self._waiting[0]):
             self._waiting.popleft()
         self.session.advance(now)
 
     def outgoing(self, now: float) -> bytes:
-        """Return the next requests, which are in the history by then."""
+        """Return the next requests, after writing them to the history."""
         data = self.session.outgoing(now)
         if data and self._history is not None:
             self._history.flush()
@@ -136,7 +136,7 @@ class Writer:
             call.finish(error)
 
     def abort(self, error: Exception) -> None:
-        """`close`, and end the calls in the inbox too."""
+        """Like `close`, but also end the calls in the inbox."""
         self.close(error)
         while self.inbox:
             self.inbox.popleft().finish(error)
@@ -171,7 +171,7 @@ class Writer:
             return self._finish_empty(call)
         if len(session.pending) >= WINDOW and session.error is None:
             return False
-        has_long_history = self._history is not None and self._history.size >= MOST_BYTES // 4
+        has_long_history = self._history is not None and self._history.size >= MAX_HISTORY_BYTES // 4
         if has_long_history and session.pending and session.error is None:
             return False
         if has_long_history or session.error is not None or not session.name:
@@ -207,7 +207,7 @@ class Writer:
         if session.acked != self._flushed_acks:
             self._flushed_acks = session.acked
             if self._history is not None:
-                self._history.flush()  # before the program hears of the acknowledgement, because it may end at once
+                self._history.flush()  # before the program sees the acknowledgement, because it may end at once
         while self._running:
             call = self._running[0]
             if call.is_done or call.messages[-1].node is not None:
@@ -220,7 +220,7 @@ class Writer:
             self._running.popleft()
 
     def _expire(self, now: float) -> None:
-        """End the calls whose time is over. Their messages are withdrawn unless a node may have them."""
+        """End the calls that have timed out. Their messages are withdrawn unless a node may have them."""
         while self._deadlines:
             deadline, _, call = self._deadlines[0]
             if not call.is_done:
@@ -280,9 +280,9 @@ class Writer:
             return
         path = directory / f"{self.session.name}.jsonl"
         try:
-            if path.exists() and path.stat().st_size >= MOST_BYTES // 4:
+            if path.exists() and path.stat().st_size >= MAX_HISTORY_BYTES // 4:
                 path.unlink()
-            self._history = self.session.history = _ExpendableHistory(path, self.session.name, self.notes)
+            self._history = self.session.history = _BestEffortHistory(path, self.session.name, self.notes)
             self._history.begin(self.session.acked_seq + 1, None)
             make_room(directory, self._settings.history_pattern())
         except OSError as error:
@@ -291,13 +291,14 @@ class Writer:
     # --- the cluster ---
 
     def _use_cluster(self) -> None:
-        """Give the session the cluster's current nodes, its own first."""
+        """Give the session the cluster's current nodes, beginning with its home node."""
         access = self._locator.place().access
-        own = own_node(self.session.name, len(access.nodes))
-        self.session.set_cluster([*access.nodes[own:], *access.nodes[:own]], access.cluster, access.credentials.token)
+        home = own_node(self.session.name, len(access.nodes))
+        nodes = [*access.nodes[home:], *access.nodes[:home]]
+        self.session.set_cluster(nodes, access.cluster, access.credentials.token)
         self.credentials = access.credentials
 
-    def _follow_cluster(self, now: float) -> None:
+    def _search_cluster(self, now: float) -> None:
         """Look the cluster up while messages wait and no node answers: it may have other addresses now."""
         if self._search is None:
             if not self._has_messages():
@@ -306,7 +307,10 @@ class Writer:
                 self._search_at = now if self._locator.known is None else now + self._search_pause
             if now < self._search_at:
                 return
-            self._search = Job(self._locator.place if self._locator.known is None else self._locator.refresh)
+            if self._locator.known is None:
+                self._search = Job(self._locator.place)
+            else:
+                self._search = Job(self._locator.refresh)
         if self._search.is_done:
             error = self._search.error
             self._search = None
@@ -327,7 +331,7 @@ class Writer:
 
 
 def own_node(session: str, count: int) -> int:
-    """Return the position of a session's own node among `count` nodes. Sessions spread over them by name."""
+    """Return the position of a session's home node among `count` nodes. Sessions are spread over them by name."""
     return int.from_bytes(session.encode(), "big") % count
 
 
@@ -338,8 +342,8 @@ def describe_event(session: str, event: Linked | Left) -> str:
     return f"{session} left node {event.node}"
 
 
-class _ExpendableHistory(History):
-    """A history that never holds its program up. If it cannot be written it is removed: half of it would mislead `verify`."""
+class _BestEffortHistory(History):
+    """A history that never blocks its program. If a write fails it is deleted, because a part would mislead `verify`."""
 
     patience_s = 0.0
     _is_abandoned = False
@@ -366,21 +370,23 @@ def _history_warning(error: OSError) -> tuple[int, str]:
 
 
 def _program_name() -> str:
-    """Return the name of this program, as far as a session can have it."""
+    """Return the name of this program, reduced to characters that a session name may have."""
     name = re.sub(r"[^A-Za-z0-9_]", "", Path(sys.argv[0] if sys.argv else "").stem)[:24]
     return name or "python"
 
 
 def make_room(directory: Path, pattern: str, *, spared: float = IN_USE_S) -> None:
-    """Remove the oldest of these histories if they are too long, but not the newest, nor unfinished ones of `spared` seconds.
+    """Delete the oldest histories that match `pattern` until they fit into their budget.
+
+    The newest one is kept, and so are unfinished ones that were written within the last `in_use_s` seconds.
 
     Raises: OSError.
     """
-    with contextlib.suppress(FileNotFoundError):  # another process is making room
+    with contextlib.suppress(FileNotFoundError):  # another process is deleting them too
         histories = [(path.stat(), path) for path in directory.glob(pattern)]
         size = sum(status.st_size for status, _ in histories)
         for status, path in sorted(histories, key=lambda history: history[0].st_mtime)[:-1]:
-            if size > MOST_BYTES and (time.time() - status.st_mtime >= spared or _is_finished(path, status.st_size)):
+            if size > MAX_HISTORY_BYTES and (time.time() - status.st_mtime >= spared or _is_finished(path, status.st_size)):
                 path.unlink()
                 size -= status.st_size
 
@@ -388,4 +394,5 @@ def make_room(directory: Path, pattern: str, *, spared: float = IN_USE_S) -> Non
 def _is_finished(path: Path, size: int) -> bool:
     with path.open("rb") as stream:
         stream.seek(max(0, size - 512))
-        return stream.read().rstrip().rpartition(b"\n")[2].startswith(b'{"event":"done"')
+        last_line = stream.read().rstrip().rpartition(b"\n")[2]
+    return last_line.startswith(b'{"event":"done"')

@@ -67,7 +67,7 @@ def test_a_logger_whose_name_only_begins_with_votesync_is_written(cluster):
 
 
 def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(background, "AT_EXIT", 0.05)
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
     handler = votesync.LogHandler(tmp_path / "nowhere")
     logger_with(handler).warning("lost")
     handler.flush()
@@ -133,7 +133,7 @@ def test_a_log_goes_on_after_another_program_has_used_its_session(cluster):
 
 @pytest.mark.parametrize("session", [None, "named"])
 def test_histories_stay_within_their_bound(tmp_path, monkeypatch, session):
-    monkeypatch.setattr(writer, "MOST_BYTES", 200_000)
+    monkeypatch.setattr(writer, "MAX_HISTORY_BYTES", 200_000)
     with Cluster(1, directory=tmp_path / "one") as cluster:
         with votesync.open(cluster.directory, session=session) as log, ThreadPoolExecutor(3) as pool:
             list(pool.map(log.append, [f"{number:010000}" for number in range(60)]))

@@ -119,7 +119,7 @@ def work():
 def test_a_program_says_at_its_end_which_posts_may_be_lost():
     program = f"""
 import votesync, node_runtime.client.background
-node_runtime.client.background.AT_EXIT = 0.05
+node_runtime.client.background.EXIT_TIMEOUT_S = 0.05
 votesync.open("127.0.0.1:{free_port()}").post("lost")
 """
     done = subprocess.run([sys.executable, "-c", program], timeout=LIMIT, capture_output=True, text=True, check=True)

@@ -169,7 +169,7 @@ for position in itertools.count():
 
 @pytest.mark.parametrize("where", ["an empty place", "a closed port"])
 def test_a_handler_does_not_wait_for_a_cluster_that_is_not_there(tmp_path, capsys, monkeypatch, where):
-    monkeypatch.setattr(background, "AT_EXIT", 2 * LIMIT)
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 2 * LIMIT)
     handler = votesync.LogHandler(tmp_path / "nowhere" if where == "an empty place" else f"127.0.0.1:{free_port()}")
     handler.handle(logging.makeLogRecord({"msg": "lost"}))
     began = time.monotonic()
@@ -179,7 +179,7 @@ def test_a_handler_does_not_wait_for_a_cluster_that_is_not_there(tmp_path, capsy
 
 
 async def test_records_that_waited_when_their_handler_was_closed_are_written_with_the_next_one(monkeypatch, capsys):
-    monkeypatch.setattr(background, "AT_EXIT", 0.01)
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.01)
     port = free_port()
     handler = votesync.LogHandler(f"127.0.0.1:{port}")
     handler.handle(logging.makeLogRecord({"msg": "early"}))
@@ -249,7 +249,7 @@ async def test_a_blocking_log_speaks_tls_and_names_wrong_credentials(tmp_path, m
 
 def test_the_lookup_needs_no_sys_executable_and_runs_no_file_of_the_project(cluster, monkeypatch):
     monkeypatch.setattr(sys, "executable", shutil.which("false"))
-    monkeypatch.setattr(places, "_of_processes", lambda _: None)  # as for a cluster on Docker
+    monkeypatch.setattr(places, "_read_local_engine_state", lambda _: None)  # as for a cluster on Docker
     for module in ("secrets", "json"):
         (cluster.directory / f"{module}.py").write_text("raise SystemExit('a file of the project ran')")
     try:
