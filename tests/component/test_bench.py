@@ -72,7 +72,7 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
     verdicts = {verdict.rule: verdict for verdict in verified(tmp_path, blocks).verdicts}
     assert str(verdicts["no-loss"].coverage) == "10 of 18 messages"
     assert verdicts["no-invention"].status is Status.NOT_CHECKED
-    assert "up to 64 MB in all" in verdicts["no-invention"].needs
+    assert "up to 64 MB of history" in verdicts["no-invention"].needs
     del blocks[8]
     assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 

@@ -1,7 +1,6 @@
-"""The checker: reads `output.txt` once and reports for each rule whether the file obeys it.
+"""The checker: reads `output.txt` once and reports for each rule whether the file satisfies it.
 
-`reader` turns bytes into batches of blocks; `rules_file`, `rules_history`, `rules_votes` and `rules_journal` check
-them, each with its kind of evidence. Each returns the violations that it can prove and how much its evidence covers, from
-which `check` derives the verdicts in one place. Everything here is pure except for
-reading the given files.
+`reader` turns bytes into batches of blocks. The `rules_*` modules check them, each against one kind of evidence. A rule
+returns the violations that it can prove and how much its evidence covers, and `check` turns that into a verdict.
+Everything here is pure, except that it reads the given files.
 """

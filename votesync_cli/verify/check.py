@@ -1,11 +1,11 @@
-"""Runs the rules: one pass over the file, a short second one if a counterexample needs it, and the report."""
+"""Runs all rules in one pass over the file and builds the report. A counterexample may need a short second pass."""
 
 from __future__ import annotations
 
 import os
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -22,28 +22,22 @@ from votesync_cli.verify.rules_votes import VotesJudge
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteBook
 
-POWER_CUT = "The file has zero bytes. If a power cut left them, `votesync up` restores it from the journals."
+POWER_CUT = "The file contains zero bytes. If a power cut caused this, `votesync up` restores it from the journals."
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What there is to check the file against; `notes` says what is missing.
-
-    `journals` are the nodes' data directories, `copies` the nodes' own copies of the file, if each has one;
-    `copy_sizes` says how much of a file is the copy, where that is not all of it. `recorded_size` is the size that a recorded
-    run notes for the file. `is_running`: the nodes may have been writing while the evidence was gathered. `is_original`: this
-    is the very file that all nodes write, so it has everything that their logs report as written.
-    """
+    """Everything that the file is checked against."""
 
     histories: Histories | None = None
     votes: VoteBook | None = None
-    journals: Sequence[Path] = ()
-    notes: tuple[str, ...] = ()
-    copies: Mapping[int, Path] = field(default_factory=dict)
-    copy_sizes: Mapping[int, int] = field(default_factory=dict)
-    recorded_size: int | None = None
-    is_running: bool = False
-    is_original: bool = False
+    journals: Sequence[Path] = ()  # the nodes' data directories
+    notes: tuple[str, ...] = ()  # sentences for the report about missing evidence
+    copies: Mapping[int, Path] = field(default_factory=dict)  # by node, if each has its own copy of the file
+    copy_sizes: Mapping[int, int] = field(default_factory=dict)  # by node, if only the first bytes of its file are the copy
+    recorded_size: int | None = None  # the size of the file when the run was recorded
+    is_running: bool = False  # the nodes may have been writing while the evidence was collected
+    is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
 
 
 def check(
@@ -55,7 +49,7 @@ def check(
 ) -> Report:
     """Check one file, or its first `size` bytes. `observers` get its blocks in the same pass.
 
-    Raises: OSError where the file cannot be read.
+    Raises: OSError if the file cannot be read.
     """
     with path.open("rb", buffering=0) as file:
         return _Checker(path, file, evidence).run(size, progress, observers)
@@ -86,15 +80,16 @@ class _Checker:
     ) -> Report:
         """Read the file and return the report."""
         started = time.monotonic()
-        evidence = self._evidence
-        judges = (self._framing, self._order, self._sessions, self._histories, self._votes)
-        feeds = [*(judge.feed for judge in judges if judge), *observers]
-        end = _pass(read_blocks(self._file, size, progress), feeds, self._framing)
-        extra = max(0, os.fstat(self._file.fileno()).st_size - end.size)
-        if extra and evidence.recorded_size is not None:
+        end = self._read_file(size, progress, observers)
+        extra_bytes = max(0, os.fstat(self._file.fileno()).st_size - end.size)
+        unchecked_bytes = 0
+        if extra_bytes and self._evidence.recorded_size is not None:
+            unchecked_bytes = extra_bytes
             self._check_framing_after(end)
-        verdicts = {name: Verdict(name, Status.NOT_CHECKED, "", rule.needs) for name, rule in RULES.items() if name != "copies"}
-        verdicts |= {judged.rule: self._decide(judged) for judged in self._collect(end, is_growing=extra > 0)}
+        verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
+        notes = self._evidence.notes
+        if self._framing.has_zeros and self._evidence.journals:
+            notes = (*notes, POWER_CUT)
         return Report(
             file=str(self._path),
             size=end.size,
@@ -102,21 +97,42 @@ class _Checker:
             rounds=self._framing.rounds,
             sessions=self._sessions.sessions,
             seconds=time.monotonic() - started,
-            verdicts=tuple(verdicts.values()),
-            notes=(*evidence.notes, POWER_CUT) if self._framing.has_zeros and evidence.journals else evidence.notes,
-            unchecked_bytes=0 if evidence.recorded_size is None else extra,
+            verdicts=verdicts,
+            notes=notes,
+            unchecked_bytes=unchecked_bytes,
         )
+
+    def _read_file(
+        self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
+    ) -> FileEnd:
+        """Feed each batch of blocks to the rules and the observers. Return how the file ends."""
+        checkers = (self._framing, self._order, self._sessions, self._histories, self._votes)
+        consumers: list[Callable[[BlockBatch], None]] = [checker.feed for checker in checkers if checker is not None]
+        consumers.extend(observers)
+        for item in read_blocks(self._file, size, progress):
+            if isinstance(item, BlockBatch):
+                for consume in consumers:
+                    consume(item)
+            elif isinstance(item, Malformed):
+                self._framing.fault(item)
+            else:
+                end = item
+        return end
 
     def _check_framing_after(self, end: FileEnd) -> None:
         """Look for malformed lines in the part of a recorded file that is newer than the evidence."""
-        is_within_round = end.torn is not None or end.open_line  # then only a pass from the start can parse the rest
-        lines_before = 0 if is_within_round else end.torn_line - 1
-        self._file.seek(0 if is_within_round else end.size)
-        for piece in read_blocks(self._file):
-            if isinstance(piece, Malformed) and piece.line + lines_before >= end.torn_line:
-                self._framing.fault(replace(piece, line=piece.line + lines_before))
+        if end.torn is not None or end.open_line:
+            # The checked part ends inside a round, so the rest can only be parsed from the start of the file.
+            self._file.seek(0)
+            skipped_lines = 0
+        else:
+            self._file.seek(end.size)
+            skipped_lines = end.torn_line - 1
+        for item in read_blocks(self._file):
+            if isinstance(item, Malformed) and item.line + skipped_lines >= end.torn_line:
+                self._framing.fault(replace(item, line=item.line + skipped_lines))
 
-    def _collect(self, end: FileEnd, *, is_growing: bool) -> list[Judged]:
+    def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[Judged]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
@@ -129,59 +145,74 @@ class _Checker:
         if self._votes:
             results += self._votes.finish()
         if evidence.journals:
-            owners = [node for node, copy in evidence.copies.items() if copy.resolve() == self._path.resolve()]
-            written = evidence.votes.position if evidence.votes and evidence.is_original else 0
-            facts = FileFacts(end.size, owners, not evidence.is_running, written)
-            results.append(JournalJudge(self._file, evidence.journals, facts).judge())
+            results.append(self._check_journals(end.size))
         if evidence.copies:
             results.append(judge_copies(evidence.copies, evidence.copy_sizes))
         return results
 
-    def _decide(self, judged: Judged) -> Verdict:
-        """The same for every rule: FAIL for a proven violation, PASS if the evidence covers everything, else NOT CHECKED."""
-        findings = judged.findings
-        if findings.count:
-            shown = self._show(findings)
-            return Verdict(judged.rule, Status.FAIL, judged.detail, "", findings.count, shown, damaged=judged.damaged)
-        if judged.coverage.is_complete:
-            return Verdict(judged.rule, Status.PASS, judged.detail, coverage=judged.coverage)
-        return Verdict(judged.rule, Status.NOT_CHECKED, judged.detail, judged.needs, coverage=judged.coverage)
+    def _check_journals(self, checked_size: int) -> Judged:
+        """Return the result of the rule `agreement` for the first `checked_size` bytes of the file."""
+        evidence = self._evidence
+        owners = [node for node, copy in evidence.copies.items() if copy.resolve() == self._path.resolve()]
+        written = 0
+        if evidence.votes and evidence.is_original:
+            written = evidence.votes.position
+        facts = FileFacts(checked_size, owners, is_final=not evidence.is_running, written=written)
+        return JournalJudge(self._file, evidence.journals, facts).judge()
 
-    def _show(self, findings: Findings) -> Counterexample:
-        places = (*(_look_again(self._file, findings.earlier) if findings.earlier else ()), *findings.places)
-        behind: list[Mapping[str, Any]] = []
+    def _make_verdicts(self, results: Sequence[Judged]) -> tuple[Verdict, ...]:
+        """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
+        verdicts = {}
+        for name, rule in RULES.items():
+            if name != "copies":  # that rule is listed only if there are copies
+                verdicts[name] = Verdict(name, Status.NOT_CHECKED, "", rule.needs)
+        for result in results:
+            verdicts[result.rule] = self._make_verdict(result)
+        return tuple(verdicts.values())
+
+    def _make_verdict(self, result: Judged) -> Verdict:
+        """Return FAIL for a proven violation, PASS if the evidence covers everything, and otherwise NOT CHECKED."""
+        findings = result.findings
+        if findings.count:
+            return Verdict(
+                result.rule,
+                Status.FAIL,
+                result.detail,
+                violations=findings.count,
+                counterexample=self._make_counterexample(findings),
+                damaged=result.damaged,
+            )
+        if result.coverage.is_complete:
+            return Verdict(result.rule, Status.PASS, result.detail, coverage=result.coverage)
+        return Verdict(result.rule, Status.NOT_CHECKED, result.detail, result.needs, coverage=result.coverage)
+
+    def _make_counterexample(self, findings: Findings) -> Counterexample:
+        """Return the first violation, with its lines of the file and the vote log's events about them."""
+        places = findings.places
+        if findings.earlier is not None:
+            earlier_place = _find_earlier_block(self._file, findings.earlier)
+            if earlier_place is not None:
+                places = (earlier_place, *places)
+        votes: list[Mapping[str, Any]] = []
         for place in places:
             if self._votes and not place.source:
-                behind += [vote for vote in self._votes.votes_for(place.line) if vote not in behind]
-        return Counterexample(findings.what, places, tuple(behind), findings.hint)
+                votes += [vote for vote in self._votes.votes_for(place.line) if vote not in votes]
+        return Counterexample(findings.what, places, tuple(votes), findings.hint)
 
 
-def _pass(
-    pieces: Iterable[BlockBatch | Malformed | FileEnd], feeds: Sequence[Callable[[BlockBatch], None]], framing: Framing
-) -> FileEnd:
-    for piece in pieces:
-        if isinstance(piece, BlockBatch):
-            for feed in feeds:
-                feed(piece)
-        elif isinstance(piece, Malformed):
-            framing.fault(piece)
-        else:
-            end = piece
-    return end
-
-
-def _look_again(file: BinaryIO, wanted: Earlier) -> list[Place]:
-    """The last matching block above `wanted.line`, if there is one."""
+def _find_earlier_block(file: BinaryIO, query: Earlier) -> Place | None:
+    """Read the file again, and return the last block before `query.line` that matches the query."""
     last_match = None
     file.seek(0)
-    for batch in (piece for piece in read_blocks(file) if isinstance(piece, BlockBatch)):
-        if len(batch) and batch.line_of(0) >= wanted.line:
+    for batch in read_blocks(file):
+        if not isinstance(batch, BlockBatch):
+            continue
+        if len(batch) and batch.line_of(0) >= query.line:
             break
-        for place, session in enumerate(batch.sessions):
-            if (
-                session == wanted.session
-                and batch.line_of(place) < wanted.line
-                and wanted.fits(batch.times[place], batch.texts[place])
-            ):
-                last_match = batch, place
-    return [place_of(*last_match)] if last_match else []
+        for index, session in enumerate(batch.sessions):
+            is_candidate = session == query.session and batch.line_of(index) < query.line
+            if is_candidate and query.fits(batch.times[index], batch.texts[index]):
+                last_match = batch, index
+    if last_match is None:
+        return None
+    return place_of(*last_match)

@@ -1,4 +1,4 @@
-"""What a rule collects while the file is read: the number of violations, and the details of the first."""
+"""The violations and the result of a rule, and helpers that quote the file in messages."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ from typing import BinaryIO, NamedTuple
 from votesync_cli.verify.reader import CHUNK, BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
 
+_MAX_QUOTED_BYTES = 2000
+
 
 @dataclass(frozen=True, slots=True)
 class Earlier:
-    """A request for the last block of `session` above `line` (with this time and text, if given), found in a second pass."""
+    """A query for the last block of `session` before `line`, with this time and text if given. It needs a second pass."""
 
     session: bytes
     line: int
@@ -21,7 +23,7 @@ class Earlier:
     text: bytes | None = None
 
     def fits(self, time: bytes, text: bytes) -> bool:
-        """Whether a block of the session matches."""
+        """Return True if a block of the session with this time and text matches."""
         return self.time in (None, time) and self.text in (None, text)
 
 
@@ -45,9 +47,9 @@ class Findings:
 
 
 class Judged(NamedTuple):
-    """What a rule has proven: violations, and how much of the run holds. Rules never choose their status; `check` does.
+    """The violations that a rule found, and how much its evidence covers. `check` derives the status from these.
 
-    `needs` names the evidence for what is not covered. `damaged` names evidence that is at fault instead of the file.
+    `needs` names the evidence that is missing for the rest. `damaged` names evidence that is at fault instead of the file.
     """
 
     rule: str
@@ -58,50 +60,64 @@ class Judged(NamedTuple):
     damaged: str = ""
 
 
-def place_of(batch: BlockBatch, place: int) -> Place:
-    """The position of block `place` in the file."""
-    return Place(batch.line_of(place), f"Container {text_of(batch.nodes[place])} \nMensagem: {text_of(batch.body_of(place))}")
+def place_of(batch: BlockBatch, index: int) -> Place:
+    """Return the line number and the text of a block."""
+    node = text_of(batch.nodes[index])
+    body = text_of(batch.body_of(index))
+    return Place(batch.line_of(index), f"Container {node} \nMensagem: {body}")
 
 
 def line_at(file: BinaryIO, offset: int, source: str = "") -> Place:
-    """The line of a file that has this byte, found by counting."""
-    line, start = 1, file.seek(0)
-    for at in range(0, offset, CHUNK):
-        piece = file.read(min(CHUNK, offset - at))
-        line += piece.count(b"\n")
-        start = at + piece.rfind(b"\n") + 1 if b"\n" in piece else start
-    file.seek(start)
-    return Place(line, text_of(file.read(2001).partition(b"\n")[0]), source)
+    """Return the line of a file that contains the byte at `offset`."""
+    file.seek(0)
+    line = 1
+    line_start = 0
+    for chunk_start in range(0, offset, CHUNK):
+        chunk = file.read(min(CHUNK, offset - chunk_start))
+        line += chunk.count(b"\n")
+        if b"\n" in chunk:
+            line_start = chunk_start + chunk.rfind(b"\n") + 1
+    file.seek(line_start)
+    text = file.read(_MAX_QUOTED_BYTES + 1).partition(b"\n")[0]
+    return Place(line, text_of(text), source)
 
 
 def text_of(data: bytes) -> str:
-    """Bytes of the file in readable form: anything not UTF-8 or not printable is escaped, and long texts are shortened."""
+    """Return bytes of the file as readable text: escape what is not printable UTF-8, and shorten a long text."""
     data = re.sub(rb"\0{8,}", b"<zero bytes>", data)
-    text = data[:2000].decode(errors="backslashreplace")
-    shown = text if text.isprintable() else "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)
-    return shown if len(data) <= 2000 else f"{shown}…"
+    text = data[:_MAX_QUOTED_BYTES].decode(errors="backslashreplace")
+    if not text.isprintable():
+        text = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+    if len(data) > _MAX_QUOTED_BYTES:
+        text += "…"
+    return text
 
 
 def number_in(text: bytes) -> int | None:
-    """The whole number that a text is, if it is one."""
+    """Return a text of digits as an integer, and None for any other text."""
     try:
         return int(text) if text.isdigit() else None
-    except ValueError:  # more digits than `int` takes
+    except ValueError:  # more digits than `int` accepts
         return None
 
 
-def names(items: Sequence[str], most: int = 3) -> str:
-    """`a, b, c and 4 more`."""
-    rest = len(items) - most
-    return ", ".join(items[:most]) + (f" and {rest} more" if rest > 0 else "")
+def names(items: Sequence[str], limit: int = 3) -> str:
+    """Join up to `limit` items and count the rest: `a, b, c and 4 more`."""
+    text = ", ".join(items[:limit])
+    if len(items) > limit:
+        text += f" and {len(items) - limit} more"
+    return text
 
 
 def describe_missing_histories(sessions: Collection[bytes]) -> str:
     """Name the histories that would cover the blocks of these sessions, and why they may be missing."""
     if not sessions:
-        return "a block"
-    shown = names([text_of(name) or "(no name)" for name in sorted(sessions)])
-    which = f"the complete history of session {shown}" if len(sessions) == 1 else f"the complete histories of sessions {shown}"
+        return "at least one block"
+    session_names = names([text_of(name) or "(no name)" for name in sorted(sessions)])
+    if len(sessions) == 1:
+        missing = f"the complete history of session {session_names}"
+    else:
+        missing = f"the complete histories of sessions {session_names}"
     if all(name.startswith(b"bench-") for name in sessions):
-        return f"{which} (`bench` writes them at its end, up to 64 MB in all, and none with --no-history)"
-    return f"{which} (`send --session` and the text protocol leave none)"
+        return f"{missing} (`bench` saves up to 64 MB of history when it ends, and none with --no-history)"
+    return f"{missing} (`send --session` and the text protocol record no history)"

@@ -1,8 +1,8 @@
 """Clients' histories as compact columns: what each session sent, when, through which nodes, and what was acknowledged.
 
 Any client may have written them (docs/PROTOCOL.md), and any part may be missing or be read twice. So each message has a
-`Proof`, which says how much its history is good for. Memory: 30 bytes per message, and its text and 8 bytes more where texts
-are not the messages' numbers.
+`Proof`, which says how much its history proves. Memory: 30 bytes per message. If the texts of a session are not simply the
+sequence numbers, each message also takes its text and 8 more bytes.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from votesync_cli.verify.verdict import Place
 NEVER = 2**63 - 1  # no acknowledgement
 UNTIMED = NEVER - 1  # an acknowledgement whose time cannot be compared with that of the sending
 NO_CLOCK = 0  # the id of the clock of lines whose `begin` may be missing
-_MAX_GAP = 1_000_000  # numbers between two recorded messages of a session; a line beyond that is ignored
-_OBJECT = re.compile(rb'\{\s*"\w+"\s*:')
+_MAX_GAP = 1_000_000  # a line is ignored if its sequence number is further than this from the recorded ones
+_OBJECT_START = re.compile(rb'\{\s*"\w+"\s*:')
 
 _Int64 = Annotated[int, msgspec.Meta(ge=-NEVER, le=NEVER)]
 
@@ -64,7 +64,7 @@ class SentMessage:
 
 @dataclass(slots=True)
 class Version:
-    """One of several different messages that were sent under one number, and what its client was told."""
+    """One of several different messages that were sent with the same sequence number, and the answer to it."""
 
     sent: SentMessage
     acked: bool = False
@@ -77,7 +77,7 @@ class Resend(NamedTuple):
     first: int
     last: int
     node: int
-    mono: str  # tells a second try from a second copy of the same line
+    mono: str  # distinguishes another attempt from a line that was read twice
 
 
 class Proof(IntEnum):
@@ -85,49 +85,52 @@ class Proof(IntEnum):
 
     NOTHING = 0  # it may be in the file or not, and somebody else may have used the number
     TEXT = 1  # its `invoke` and its `ok` are in one section, so this text is in the file under this number
-    EVERY_TRY = 2  # the section is numbered, so the block has the time and the node of a try that is recorded
+    EVERY_TRY = 2  # the section is numbered, so the block has the time and the node of a recorded attempt
 
 
 @dataclass(slots=True, eq=False)
 class Section:
-    """Lines of one file between which none is known to be missing. `is_numbered`: it is known that none is."""
+    """A run of lines of one file with no known gap. If it `is_numbered`, line numbers prove that it has none."""
 
-    clock: int  # of a session without a `begin` in this section
+    clock: int  # the clock id for sessions that have no `begin` in this section
     is_numbered: bool = False
 
 
 class SessionHistory:
-    """The messages of one session; `index` 0 is the message with the number `first`. Times and clocks are in microseconds."""
+    """The messages of one session, as columns. Index 0 is the message with the sequence number `first`.
+
+    Times are in microseconds.
+    """
 
     def __init__(self, name: bytes, first: int) -> None:
         self.name = name
         self.first = first
-        self.times = array("q")
-        self.nodes = array("B")
-        self.invoked = array("q")
-        self.acked = array("q")
+        self.times = array("q")  # the time that is written in the block
+        self.nodes = array("B")  # the node that the message was first sent to
+        self.invoked = array("q")  # when it was sent, by the client's monotonic clock
+        self.acked = array("q")  # when it was acknowledged, or NEVER or UNTIMED
         self.clocks = array("i")  # the id of the clock of `invoked`; negative for a clock without a name
-        self.proofs = bytearray()
-        self.failed: set[int] = set()
-        self.late: set[int] = set()  # acknowledged after the file was measured
-        self.versions: dict[int, list[Version]] = {}  # of numbers with several; the last one is what an answer is about
-        self.holes: set[int] = set()  # numbers without an `invoke`
+        self.proofs = bytearray()  # a `Proof` for each message
+        self.failed: set[int] = set()  # indexes of refused messages
+        self.late: set[int] = set()  # indexes of messages that were acknowledged after the file was measured
+        self.versions: dict[int, list[Version]] = {}  # by index, if there are several; an answer refers to the last one
+        self.holes: set[int] = set()  # indexes without an `invoke`
         self.resends: set[Resend] = set()
-        self.zeros: list[tuple[int, int]] = []  # index from which on a clock is used, and its zero in Unix microseconds
-        self.highest_acked = 0  # the file has at least so many blocks of this session
+        self.zeros: list[tuple[int, int]] = []  # for each clock: the first index that uses it, and the Unix time of its zero
+        self.highest_acked = 0  # the file must have at least this many blocks of the session
         self.is_exclusive = False  # no other client writes under this name
-        self._ended_at: int | None = None  # the highest number that was known at a `done`
-        self._begun = first
-        self._last_begin_ts = 0.0  # Unix seconds; they tell a new batch from a second copy of an old `begin`
+        self._last_seq_at_done: int | None = None
+        self._batch_start = first  # the highest `from` of any `begin`
+        self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `begin` that was read twice
         self._last_done_ts = 0.0
         self._clock = NO_CLOCK
         self._section: Section | None = None
         self._section_start = 0  # the messages from this index on were invoked in the current section
-        self._invoked_again: set[int] = set()  # and so were these
-        self._blob = bytearray()
-        self._ends: array[int] | None = None  # None as long as each text is its number
-        self._filled: dict[int, bytes] = {}  # the texts of former holes
-        self._places: dict[tuple[int, bytes], list[int]] | None = None
+        self._invoked_again: set[int] = set()  # earlier indexes that were also invoked in the current section
+        self._text_bytes = bytearray()  # all texts, concatenated
+        self._text_ends: array[int] | None = None  # offsets in `_text_bytes`; None while each text is its sequence number
+        self._hole_texts: dict[int, bytes] = {}  # the texts of holes that were filled later
+        self._indexes_by_content: dict[tuple[int, bytes], list[int]] | None = None  # built by the first `find`
 
     def __len__(self) -> int:
         return len(self.times)
@@ -140,23 +143,25 @@ class SessionHistory:
     @property
     def is_open(self) -> bool:
         """Whether its client may have sent more after the last recorded message."""
-        if self._ended_at is None or self._last_begin_ts > self._last_done_ts > 0:
+        if self._last_seq_at_done is None or self._last_begin_ts > self._last_done_ts > 0:
             return True
-        return max(self._begun - 1, self.last, self.highest_acked) > self._ended_at
+        return max(self._batch_start - 1, self.last, self.highest_acked) > self._last_seq_at_done
 
     def texts(self, start: int, end: int) -> Iterable[bytes]:
-        """The texts of messages [start, end)."""
-        if self._ends is None:
+        """Return the texts of the messages with the indexes `start` to `end` (exclusive)."""
+        if self._text_ends is None:
             return map(b"%d".__mod__, range(self.first + start, self.first + end))
-        ends = self._ends
-        return (self._filled.get(index) or bytes(self._blob[ends[index] : ends[index + 1]]) for index in range(start, end))
+        ends = self._text_ends
+        return (
+            self._hole_texts.get(index) or bytes(self._text_bytes[ends[index] : ends[index + 1]]) for index in range(start, end)
+        )
 
     def sent(self, index: int) -> SentMessage:
-        """One message."""
+        """Return the time and text of a message."""
         return SentMessage(self.times[index], next(iter(self.texts(index, index + 1))))
 
     def is_sent(self, index: int, sent: SentMessage) -> bool:
-        """Whether this was ever sent under the number."""
+        """Return True if this message was ever sent with the sequence number at `index`."""
         return self.sent(index) == sent or any(version.sent == sent for version in self.versions.get(index, ()))
 
     def acknowledged(self, index: int) -> SentMessage:
@@ -164,28 +169,33 @@ class SessionHistory:
         return next((version.sent for version in self.versions.get(index, ()) if version.acked), self.sent(index))
 
     def nodes_of(self, index: int) -> set[int]:
-        """All nodes that the message was sent to."""
+        """Return all nodes that a message was sent to."""
         seq = self.first + index
         return {self.nodes[index], *(resend.node for resend in self.resends if resend.first <= seq <= resend.last)}
 
     def find(self, time: int, text: bytes) -> list[int]:
-        """The messages with this time and text. Memory: as many entries as there are messages, from the first call on."""
-        if self._places is None:
-            self._places = {}
-            for index, (sent, body) in enumerate(zip(self.times, self.texts(0, len(self)), strict=True)):
-                if index not in self.holes:
-                    self._places.setdefault((sent, body), []).append(index)
-            for index, versions in self.versions.items():
-                for version in versions:
-                    places = self._places.setdefault((version.sent.time, version.sent.text), [])
-                    places += [index] if index not in places else []
-        return self._places.get((time, text), [])
+        """Return the indexes of the messages with this time and text. The first call builds an index of all messages."""
+        if self._indexes_by_content is None:
+            self._indexes_by_content = self._index_by_content()
+        return self._indexes_by_content.get((time, text), [])
+
+    def _index_by_content(self) -> dict[tuple[int, bytes], list[int]]:
+        by_content: dict[tuple[int, bytes], list[int]] = {}
+        for index, content in enumerate(zip(self.times, self.texts(0, len(self)), strict=True)):
+            if index not in self.holes:
+                by_content.setdefault(content, []).append(index)
+        for index, versions in self.versions.items():
+            for version in versions:
+                indexes = by_content.setdefault((version.sent.time, version.sent.text), [])
+                if index not in indexes:
+                    indexes.append(index)
+        return by_content
 
     def was_acked(self, index: int) -> bool:
-        """Whether the client was told that the message is in the file."""
+        """Return True if the client was told that the message is in the file."""
         return self.acked[index] != NEVER
 
-    # --- filling ---
+    # --- adding events ---
 
     def enter(self, section: Section) -> None:
         """Note in which section the next line is. An answer refers only to an `invoke` of its own section."""
@@ -202,21 +212,22 @@ class SessionHistory:
         self._clock = section.clock
 
     def begin(self, first: int, clock: int, zero: int | None, ts: float) -> None:
-        """A batch starts or continues; `zero`: Unix microseconds at the zero of its clock, None if unknown."""
-        self._begun = max(self._begun, first)
+        """Record that a batch starts or continues. `zero` is the Unix time in microseconds of its clock's zero, if known."""
+        self._batch_start = max(self._batch_start, first)
         self._last_begin_ts = max(self._last_begin_ts, ts)
-        if zero is not None and not (self.zeros and self.clocks and self.clocks[-1] == clock):
+        is_same_clock = self.zeros and self.clocks and self.clocks[-1] == clock
+        if zero is not None and not is_same_clock:
             self.zeros.append((len(self), zero))
         self._clock = clock
 
     def end(self, ts: float) -> None:
-        """The client is done with the messages that are known so far, unless lines are missing after the last one."""
+        """Record that the client sent no more than the known messages, unless lines are missing after the last one."""
         if self._section is not None and (self._section.clock != NO_CLOCK or self._is_in_section(len(self) - 1)):
-            self._ended_at = self.last
+            self._last_seq_at_done = self.last
             self._last_done_ts = max(self._last_done_ts, ts)
 
     def invoke(self, event: _Invoke) -> None:
-        """A message is sent. Its number may have been used before, for the same message or another one."""
+        """Record that a message was sent. Its number may have been used before, for the same message or another one."""
         gap = event.seq - self.first - len(self.times)
         if gap:
             if event.seq < 1 or gap > _MAX_GAP or self.first - event.seq > _MAX_GAP:
@@ -228,6 +239,7 @@ class SessionHistory:
         self._append(event.time, event.text.encode(), event.node, event.mono)
 
     def _invoke_again(self, event: _Invoke) -> None:
+        """Record an `invoke` whose number is not above the last one: a hole, a resend, a repeated line or another message."""
         if event.seq < self.first:
             self._prepend_holes(self.first - event.seq)
         index = event.seq - self.first
@@ -239,21 +251,25 @@ class SessionHistory:
         if event.node != self.nodes[index] or event.mono != self.invoked[index]:
             self.resends.add(Resend(event.seq, event.seq, event.node, str(event.mono)))
         if event.mono == self.invoked[index]:  # the same line once more, maybe with its `begin` this time
-            self.clocks[index] = max(self.clocks[index], self._clock, key=lambda clock: (clock > 0, clock != NO_CLOCK))
+            self.clocks[index] = max(self.clocks[index], self._clock, key=_rank_clock)
         elif self.clocks[index] != self._clock:
             self.clocks[index] = NO_CLOCK
         self.invoked[index] = min(self.invoked[index], event.mono)
+        self._add_version(index, sent)
+
+    def _add_version(self, index: int, sent: SentMessage) -> None:
+        """Make `sent` the latest version of a number, unless it is the only message that was sent with it."""
         versions = self.versions.get(index)
         if versions is None:
             if self.sent(index) == sent:
                 return
-            versions = [Version(self.sent(index), self.proofs[index] > Proof.NOTHING, index in self.failed)]
+            versions = [Version(self.sent(index), acked=self.proofs[index] > Proof.NOTHING, failed=index in self.failed)]
             self.failed.discard(index)
         latest = next((version for version in versions if version.sent == sent), Version(sent))
         self.versions[index] = [*(version for version in versions if version is not latest), latest]
 
     def ok(self, seq: int, mono: int, is_late: bool) -> None:
-        """A message is acknowledged. The clock of another boot than that of its sending says nothing about the time."""
+        """Record an acknowledgement. Its time is kept only if it is from the same clock as the `invoke`."""
         index = seq - self.first
         if not is_late and seq > self.highest_acked:
             self.highest_acked = seq
@@ -264,7 +280,8 @@ class SessionHistory:
         elif not self.was_acked(index):
             self.late.add(index)
         if self._is_in_section(index):
-            proof = Proof.EVERY_TRY if self._section and self._section.is_numbered else Proof.TEXT
+            is_numbered = self._section is not None and self._section.is_numbered
+            proof = Proof.EVERY_TRY if is_numbered else Proof.TEXT
             self.proofs[index] = max(self.proofs[index], proof)
             self.failed.discard(index)
             if index in self.versions:
@@ -277,7 +294,7 @@ class SessionHistory:
             self.acked[index] = mono
 
     def fail(self, seq: int) -> None:
-        """A message is refused for good."""
+        """Record that a message was permanently refused."""
         index = seq - self.first
         if not 0 <= index < len(self) or index in self.holes or not self._is_in_section(index):
             return
@@ -290,11 +307,11 @@ class SessionHistory:
         return index >= self._section_start or index in self._invoked_again
 
     def _append(self, time: int, text: bytes, node: int, mono: int) -> None:
-        if self._ends is None and text != b"%d" % (self.first + len(self.times)):
+        if self._text_ends is None and text != b"%d" % (self.first + len(self.times)):
             self._store_texts()
-        if self._ends is not None:
-            self._blob += text
-            self._ends.append(len(self._blob))
+        if self._text_ends is not None:
+            self._text_bytes += text
+            self._text_ends.append(len(self._text_bytes))
         self.times.append(time)
         self.nodes.append(node)
         self.invoked.append(mono)
@@ -303,10 +320,10 @@ class SessionHistory:
         self.proofs.append(Proof.NOTHING)
 
     def _store_texts(self) -> None:
-        """Switch from texts that are their numbers to stored ones."""
+        """Start to store the texts, because one differs from its sequence number."""
         texts = [b"" if index in self.holes else text for index, text in enumerate(self.texts(0, len(self)))]
-        self._blob = bytearray().join(texts)
-        self._ends = array("Q", accumulate(map(len, texts), initial=0))
+        self._text_bytes = bytearray().join(texts)
+        self._text_ends = array("Q", accumulate(map(len, texts), initial=0))
 
     def _append_holes(self, count: int) -> None:
         self.holes.update(range(len(self), len(self) + count))
@@ -322,21 +339,22 @@ class SessionHistory:
         self.late = {index + count for index in self.late}
         self._invoked_again = {index + count for index in self._invoked_again}
         self.versions = {index + count: versions for index, versions in self.versions.items()}
-        self._filled = {index + count: text for index, text in self._filled.items()}
-        self.zeros = [(index and index + count, zero) for index, zero in self.zeros]
+        self._hole_texts = {index + count: text for index, text in self._hole_texts.items()}
+        self.zeros = [(index + count if index else 0, zero) for index, zero in self.zeros]
 
     def _insert_holes(self, index: int, count: int) -> None:
-        for column, value in (self.times, -1), (self.nodes, 0), (self.invoked, 0), (self.acked, NEVER), (self.clocks, NO_CLOCK):
+        defaults = [(self.times, -1), (self.nodes, 0), (self.invoked, 0), (self.acked, NEVER), (self.clocks, NO_CLOCK)]
+        for column, value in defaults:
             column[index:index] = array(column.typecode, [value]) * count
         self.proofs[index:index] = bytes(count)
-        if self._ends is not None:
-            self._ends[index:index] = array("Q", [self._ends[index]]) * count
+        if self._text_ends is not None:
+            self._text_ends[index:index] = array("Q", [self._text_ends[index]]) * count
 
     def _fill_hole(self, index: int, sent: SentMessage, event: _Invoke) -> None:
-        if self._ends is None and sent.text != b"%d" % event.seq:
+        if self._text_ends is None and sent.text != b"%d" % event.seq:
             self._store_texts()
-        if self._ends is not None:
-            self._filled[index] = sent.text
+        if self._text_ends is not None:
+            self._hole_texts[index] = sent.text
         self.holes.remove(index)
         self.times[index] = sent.time
         self.nodes[index] = event.node
@@ -350,13 +368,13 @@ class Histories:
     def __init__(self) -> None:
         self.sessions: dict[bytes, SessionHistory] = {}
         self.files: list[str] = []
-        self._boots: dict[str, int] = {}  # the id of each clock that has a name
+        self._clock_ids: dict[str, int] = {}  # the id of each clock that has a name
         self._section = Section(NO_CLOCK)
         self._line = 0  # the number that the current line has if none is missing since the last numbered one
-        self._is_trimmed = False  # the client has removed the lines before the next numbered one, and said so
+        self._is_trimmed = False  # the client recorded that it removed the lines before the next numbered one
 
     def read_file(self, path: Path, measured: int = NEVER) -> None:
-        """Add one file. What is acknowledged behind its first `measured` bytes is late.
+        """Add one file. Acknowledgements after its first `measured` bytes count as late.
 
         Raises: OSError.
         """
@@ -369,15 +387,15 @@ class Histories:
                 measured -= len(line)
                 self._line += 1
                 try:
-                    self._take(_decode(line), measured < 0)
+                    self._add_event(_decode(line), measured < 0)
                 except (msgspec.DecodeError, UnicodeError, RecursionError):
                     with contextlib.suppress(msgspec.ValidationError, UnicodeError, OverflowError):  # no client writes this
-                        self._take_other(line, measured < 0)
+                        self._add_rare_event(line, measured < 0)
 
     def lines_about(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
-        """The lines that say that a message was sent and that it was acknowledged, found by reading the files again."""
+        """Read the files again, and return the `invoke` line and the `ok` line of a message."""
         places: list[Place] = []
-        is_meant = False
+        is_same_message = False
         for name in self.files:
             with Path(name).open("rb") as stream:
                 for number, line in enumerate(stream, 1):
@@ -385,46 +403,48 @@ class Histories:
                     if (event.get("session"), event.get("seq")) != (session.decode(), seq):
                         continue
                     if event.get("event") == "invoke":
-                        is_meant = (event.get("time"), event.get("text")) == (sent.time, sent.text.decode())
-                    if is_meant and event.get("event") == ("ok" if places else "invoke"):
+                        is_same_message = (event.get("time"), event.get("text")) == (sent.time, sent.text.decode())
+                    wanted_event = "ok" if places else "invoke"
+                    if is_same_message and event.get("event") == wanted_event:
                         places.append(Place(number, line.decode(errors="replace").strip(), Path(name).name))
                         if len(places) == 2:
                             return tuple(places)
         return tuple(places)
 
-    def _take(self, event: _Invoke | _Ok, is_late: bool) -> None:
+    def _add_event(self, event: _Invoke | _Ok, is_late: bool) -> None:
         if isinstance(event, _Invoke):
-            self._session(event.session, event.seq).invoke(event)
+            self._enter_session(event.session, event.seq).invoke(event)
         else:
-            self._check_number(event.line)
-            self._session(event.session, event.seq + 1).ok(event.seq, event.mono, is_late)
+            self._check_line_number(event.line)
+            self._enter_session(event.session, event.seq + 1).ok(event.seq, event.mono, is_late)
 
-    def _take_other(self, line: bytes, is_late: bool) -> None:
-        """Take a rare event, or one on a damaged line."""
+    def _add_rare_event(self, line: bytes, is_late: bool) -> None:
+        """Add an event that the fast decoder rejected: one of another kind, or one on a damaged line."""
         event = event_on(line)
         if not line.strip():
             self._line -= 1
         if event.get("event") == "begin":
             check_format(f"History {self.files[-1]}", event.get("version"), HISTORY_VERSION)
-        if not isinstance(name := event.get("session"), str):
+        name = event.get("session")
+        if not isinstance(name, str):
             return
         match event:
             case {"event": "begin", "from": int(first)}:
-                self._check_number(event.get("line"))
+                self._check_line_number(event.get("line"))
                 self._begin(name, first, event)
                 self._is_trimmed = "batch_from" in event
             case {"event": "invoke" | "ok"}:
-                self._take(msgspec.convert(event, _Invoke | _Ok), is_late)
+                self._add_event(msgspec.convert(event, _Invoke | _Ok), is_late)
             case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)}:
-                self._session(name, last + 1).resends.add(Resend(first, last, node, str(event.get("mono"))))
+                self._enter_session(name, last + 1).resends.add(Resend(first, last, node, str(event.get("mono"))))
             case {"event": "fail", "seq": int(seq)}:
-                self._check_number(event.get("line"))
-                self._session(name, seq + 1).fail(seq)
+                self._check_line_number(event.get("line"))
+                self._enter_session(name, seq + 1).fail(seq)
             case {"event": "done"} if name.encode() in self.sessions:
-                self._check_number(event.get("line"))
-                self._session(name, 1).end(_read_ts(event))
+                self._check_line_number(event.get("line"))
+                self._enter_session(name, 1).end(_read_ts(event))
 
-    def _check_number(self, number: object) -> None:
+    def _check_line_number(self, number: object) -> None:
         """Start a new section if a line's own number shows that lines before it are missing."""
         if not number or not isinstance(number, int):
             self._section.is_numbered = False
@@ -435,7 +455,7 @@ class Histories:
         self._is_trimmed = False
         self._section.is_numbered = True
 
-    def _session(self, name: str, first: int) -> SessionHistory:
+    def _enter_session(self, name: str, first: int) -> SessionHistory:
         """Return the history of a session, ready for the current line. A new one starts with the number `first`."""
         key = name.encode()
         session = self.sessions.get(key)
@@ -445,16 +465,25 @@ class Histories:
         return session
 
     def _begin(self, name: str, first: int, event: dict[str, Any]) -> None:
-        """A clock without a name is compared with no clock of another file."""
-        clock = -len(self.files)
+        """Add a `begin` event."""
+        clock = -len(self.files)  # a clock without a name gets an id that no other file has
         if boot := event.get("boot"):
-            clock = self._boots.setdefault(str(boot), len(self._boots) + 1)
+            clock = self._clock_ids.setdefault(str(boot), len(self._clock_ids) + 1)
         ts = event.get("ts")
         mono = event.get("mono")
-        zero = int(ts * 1e6) - mono if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int) else None
-        session = self._session(name, first)
+        zero = None
+        if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int):
+            zero = int(ts * 1e6) - mono
+        session = self._enter_session(name, first)
         session.begin(first, clock, zero, _read_ts(event))
         session.is_exclusive |= event.get("exclusive") is True and self._section.is_numbered
+
+
+def _rank_clock(clock: int) -> int:
+    """Return how useful a clock id is: a named clock is better than one without a name, which is better than none."""
+    if clock > 0:
+        return 2
+    return 0 if clock == NO_CLOCK else 1
 
 
 def _read_ts(event: dict[str, Any]) -> float:
@@ -464,21 +493,21 @@ def _read_ts(event: dict[str, Any]) -> float:
 
 
 def event_on(line: bytes) -> dict[str, Any]:
-    """The object on a line; where a killed client left half a line, the next event may stand right behind it."""
+    """Return the event on a line, or an empty dict. If a killed client left half a line, return the event after it."""
     event = json_object(line)
-    if not event and (starts := [match.start() for match in _OBJECT.finditer(line)]):
+    if not event and (starts := [match.start() for match in _OBJECT_START.finditer(line)]):
         event = json_object(line[starts[-1] :])
     return event
 
 
 def read_histories(paths: Iterable[Path], measured: Mapping[Path, int] | None = None) -> Histories:
-    """Read history files in the order of time, for a session may go on in another file.
+    """Read history files in chronological order, because a session may continue in another file.
 
-    `measured` are the files' sizes before output.txt was measured: what was acknowledged later need not stand in it.
+    `measured` are the files' sizes before output.txt was measured: what was acknowledged later need not be in it.
     Raises: OSError.
     """
     histories = Histories()
-    for path in sorted(paths, key=_beginning):
+    for path in sorted(paths, key=_read_start):
         size = NEVER if measured is None else measured.get(path, 0)
         if size != NEVER and size > path.stat().st_size:
             size = 0  # its client has cut off the older half meanwhile, so any acknowledgement may be late
@@ -486,9 +515,14 @@ def read_histories(paths: Iterable[Path], measured: Mapping[Path, int] | None = 
     return histories
 
 
-def _beginning(path: Path) -> tuple[float, int]:
-    """When a history begins, and with which number."""
+def _read_start(path: Path) -> tuple[float, int]:
+    """Return the Unix time and the sequence number at which a history begins; 0 for what is unknown."""
     with path.open("rb") as stream:
         event = event_on(stream.readline())
-    ts, first = event.get("ts"), event.get("from", event.get("seq"))
-    return (ts if isinstance(ts, int | float) and isfinite(ts) else 0.0, first if isinstance(first, int) else 0)
+    ts = event.get("ts")
+    if not isinstance(ts, int | float) or not isfinite(ts):
+        ts = 0.0
+    first = event.get("from", event.get("seq"))
+    if not isinstance(first, int):
+        first = 0
+    return ts, first

@@ -1,7 +1,7 @@
 """Reads a node's journal as evidence: its rounds, whether the file has the same bytes, and whether the journal is whole.
 
-Journals are read read-only and without their lock. Memory: 25 bytes per round. Where a journal is compacted, the hashes in
-its base stand for the rounds that are gone.
+Journals are read read-only and without their lock. Memory: 25 bytes per round. If a journal is compacted, the hashes in
+its base checkpoint replace the deleted rounds.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import rendered
 from votesync_cli.project.services import JOURNAL_DIR
 
-_LENGTH = slice(8, 12)  # of the payload, in the head of a frame
+_PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
 
 
 class _ReadOnly(OsStorage):
@@ -39,15 +39,15 @@ class _ReadOnly(OsStorage):
 class NodeJournal:
     """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there.
 
-    It covers the rounds up to its length. Only if it `is_whole` does it also prove that its node had no others.
+    Its length is the index of its last round. It proves that its node had no later rounds only if it `is_whole`.
     """
 
     def __init__(self, file: int, data_dir: Path) -> None:
         self._file = file
         self.data_dir = data_dir
         self.node = -1
-        self.damage = ""  # bytes that were written and are wrong now
-        self.gap = ""  # why a part cannot be read, if not for damage
+        self.damage = ""  # describes bytes that were corrupted after they were written
+        self.gap = ""  # describes a part that cannot be read for another reason
         self.is_whole = False
         self.has_all_votes = False  # it still has every round that a node with this id voted for
         self.first_members: frozenset[int] = frozenset()
@@ -56,18 +56,18 @@ class NodeJournal:
         self.checkpoints: list[CheckpointFile] = []
         self.digests = bytearray()
         self.ends = array("Q")
-        self.fits = bytearray()
+        self.fits = bytearray()  # for each round: 1 if the file has the same bytes
         self.decided = 0
         self.synced = 0
-        self._unlike: dict[int, tuple[int, bytes]] = {}  # the first round that the file differs from
-        self._voters: dict[int, frozenset[int]] = {}  # by the round that changed who they are
+        self._mismatch: dict[int, tuple[int, bytes]] = {}  # by index, for the first round that differs from the file
+        self._voters: dict[int, frozenset[int]] = {}  # by the index of the round that changed them
 
     def __len__(self) -> int:
         return self.first - 1 + len(self.fits)
 
     @property
     def owner(self) -> str:
-        """Whose journal it is, for people."""
+        """The name of the journal's node, for messages."""
         return f"node {self.node}" if self.node >= 0 else self.data_dir.name
 
     def read(self) -> None:
@@ -83,7 +83,7 @@ class NodeJournal:
             self.gap = "it has no readable segment"
             return
         self.node = owner.node
-        promised = self._read_state(storage, owner)  # first, because a running node promises more all the time
+        promised = self._read_state(storage, owner)  # before the segments, because a running node keeps raising it
         scan = Scan(storage, directory, owner, None, self.take)
         files = CheckpointFiles(storage, directory, owner.tag)
         self._read_checkpoints(files, scan)
@@ -93,12 +93,14 @@ class NodeJournal:
         end = scan.replay(len(self), files.resume(len(self)) or BEGINNING)
         self.decided = min(self.decided, len(self))
         self.synced = min(max(self.synced, scan.synced), len(self))
-        if end.segment:
-            self.damage = self.damage or _find_damage(storage, scan.path(end.segment), owner, end, promised or 0)
-        # A header before the end belongs to a segment that a patch or a checkpoint replaces.
-        self.damage = self.damage or next((what for number, what in bad_headers.items() if number > end.segment), "")
-        # The node may have begun the last segment after the end was read.
-        if end.number < (promised or 0) or any(number > end.segment + bool(end.segment) for number in scan.segments):
+        if end.segment and not self.damage:
+            self.damage = _find_damage(storage, scan.path(end.segment), owner, end, promised or 0)
+        if not self.damage:
+            # A bad header before the end does not matter: a patch or a checkpoint replaces its segment.
+            self.damage = next((damage for number, damage in bad_headers.items() if number > end.segment), "")
+        # The node may have begun one more segment after the end was read.
+        last_expected_segment = end.segment + 1 if end.segment else 0
+        if end.number < (promised or 0) or any(number > last_expected_segment for number in scan.segments):
             self.gap = f"the rounds after round {len(self):,} are missing"
         self.is_whole = promised is not None and not self.damage and not self.gap
 
@@ -108,7 +110,9 @@ class NodeJournal:
             self.first_members = slot.members or frozenset()
             self.has_all_votes = owner.node in self.first_members and not slot.state.recovering
         path = self.data_dir / PROMISED_NAME
-        return decode_promised(owner.seed, path.read_bytes(), str(path)) if path.is_file() else None
+        if not path.is_file():
+            return None
+        return decode_promised(owner.seed, path.read_bytes(), str(path))
 
     def _read_checkpoints(self, files: CheckpointFiles, scan: Scan) -> None:
         files.load(scan.can_resume)
@@ -127,51 +131,55 @@ class NodeJournal:
         self._add(base.round)
 
     def take(self, after: int, rounds: Sequence[Round], decided: int) -> None:
-        """One frame of the journal: `rounds` replace everything after round `after`."""
+        """Apply one frame of the journal: `rounds` replace everything after round `after`."""
         if after < len(self):
-            self._cut(after)
+            self._truncate(after)
         for round_ in rounds:
             self._add(round_)
         self.decided = max(self.decided, decided)
 
     def _add(self, round_: Round) -> None:
-        """The next round. The file may end inside it."""
+        """Add the next round, and compare it with the file. The file may end inside it."""
         data = rendered(round_)
         actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
         fits = data.startswith(actual)
-        if not fits and not self._unlike:
-            same = next((place for place, (a, b) in enumerate(zip(data, actual, strict=False)) if a != b), len(actual))
-            line = data[data.rfind(b"\n", 0, same) + 1 :].split(b"\n", 1)[0]
-            self._unlike[round_.index] = (round_.offset + same, line)
+        if not fits and not self._mismatch:
+            difference = next(index for index, byte in enumerate(actual) if byte != data[index])
+            line_start = data.rfind(b"\n", 0, difference) + 1
+            expected_line = data[line_start:].partition(b"\n")[0]
+            self._mismatch[round_.index] = (round_.offset + difference, expected_line)
         if round_.members:
             self._voters[round_.index] = _voters_of(round_)
         self.digests += round_.digest
         self.ends.append(round_.end)
         self.fits.append(fits)
 
-    def _cut(self, after: int) -> None:
+    def _truncate(self, after: int) -> None:
         """Remove the rounds after `after`, which were replaced."""
         count = after + 1 - self.first
-        del self.digests[count * DIGEST_SIZE :], self.ends[count:], self.fits[count:]
-        self._unlike = {index: where for index, where in self._unlike.items() if index <= after}
+        del self.digests[count * DIGEST_SIZE :]
+        del self.ends[count:]
+        del self.fits[count:]
+        self._mismatch = {index: mismatch for index, mismatch in self._mismatch.items() if index <= after}
         self._voters = {index: voters for index, voters in self._voters.items() if index <= after}
 
     def digest(self, index: int) -> bytes:
-        """Of round `index`, empty where it has none."""
+        """Return the digest of a round, or empty bytes if the journal does not have it."""
         start = (index - self.first) * DIGEST_SIZE
         return bytes(self.digests[start : start + DIGEST_SIZE]) if start >= 0 else b""
 
     def end(self, index: int) -> int:
-        """Where round `index` ends in the file; 0 for one before the first."""
+        """Return the offset at which a round ends in the file, or 0 for a round before `first`."""
         return self.ends[index - self.first] if index >= self.first else 0
 
     def voters(self, index: int) -> frozenset[int]:
-        """Who voted on round `index`; empty where that is the first members, whom no round lists."""
-        return self._voters.get(max((change for change in self._voters if change <= index), default=0), frozenset())
+        """Return the voters of a round. The set is empty if they are the initial members, which no round lists."""
+        last_change = max((change for change in self._voters if change <= index), default=0)
+        return self._voters.get(last_change, frozenset())
 
     def unlike(self, index: int) -> tuple[int, bytes]:
-        """(offset, the line as it should be) where the file first differs in round `index`, as far as that is known."""
-        return self._unlike.get(index, (self.end(index - 1), b""))
+        """Return the offset at which the file first differs from a round, and the expected line if it is known."""
+        return self._mismatch.get(index, (self.end(index - 1), b""))
 
 
 def _voters_of(round_: Round) -> frozenset[int]:
@@ -180,7 +188,7 @@ def _voters_of(round_: Round) -> frozenset[int]:
 
 def _read_headers(storage: OsStorage, directory: str) -> tuple[Owner | None, dict[int, str]]:
     """Return the owner that the segments name, and a description of each damaged header, by segment."""
-    found = None
+    found_owner = None
     damaged = {}
     for number in segment_numbers(storage, directory):
         path = f"{directory}/{segment_name(number)}"
@@ -189,20 +197,21 @@ def _read_headers(storage: OsStorage, directory: str) -> tuple[Owner | None, dic
         owner = owner_of(header, path)
         if owner is None and len(header) == SEGMENT_HEADER and any(header):
             damaged[number] = f"the header of {path} is unreadable"
-        found = found or owner
-    return found, damaged
+        found_owner = found_owner or owner
+    return found_owner, damaged
 
 
 def _find_damage(storage: OsStorage, path: str, owner: Owner, end: End, promised: int) -> str:
-    """Describe the damage at which the reading of a segment ended; nothing for its end, a torn write or a truncated file."""
+    """Describe the damage that stopped the reading of a segment. Return "" for its end, a torn write or a truncated file."""
     with opened(storage, path) as handle:
         size = storage.info(handle).size
         has_later_frame = FrameReader(storage, handle, size, owner.seed).has_frame(end.offset, end.number + 1)
         if FrameReader(storage, handle, size, owner.seed).frame_at(end.offset) is not None:
             return ""  # the node has just written it
         head = storage.pread(handle, FRAME_HEAD, end.offset)
-        is_longer = head.startswith(FRAME_MAGIC) and end.offset + FRAME_HEAD + int.from_bytes(head[_LENGTH], "little") > size
-        is_truncated = len(head) < FRAME_HEAD or (is_longer and any(storage.pread(handle, FRAME_HEAD, size - FRAME_HEAD)))
+        frame_end = end.offset + FRAME_HEAD + int.from_bytes(head[_PAYLOAD_LENGTH], "little")
+        exceeds_file = head.startswith(FRAME_MAGIC) and frame_end > size
+        is_truncated = len(head) < FRAME_HEAD or (exceeds_file and any(storage.pread(handle, FRAME_HEAD, size - FRAME_HEAD)))
     if has_later_frame or (promised > end.number and any(head) and not is_truncated):
         return f"{path} is unreadable from byte {end.offset:,} on"
     return ""

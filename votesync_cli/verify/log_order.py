@@ -1,8 +1,8 @@
-"""What the order of the lines in one node's vote log shows, and where the log is complete enough to prove it.
+"""Checks the order of the lines in each node's vote log, for the rule `one-writer`.
 
-A process numbers its lines, so a log is complete between two lines if the numbers between them have no gap. Two lines in a
-wrong order are a violation only there. Anywhere else a lost `start` or `written` may explain them, and they are a doubt: the
-round is reported as not checked. That holds for all of a log without numbers.
+A process numbers its lines, so its log is complete between two lines if the numbers between them have no gap. Only there are
+two lines in the wrong order a violation. Elsewhere a lost `start` or `written` may explain them, so the round is reported as
+not checked. A log without line numbers is never known to be complete.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from node_runtime.protocol.votelog import Event
 
 GrantKey = tuple[int, int, int]  # term, round, attempt; a higher one supersedes a lower one
 
-_RESETS = frozenset({"start", "dropped", "thinned"})  # nothing before these events says anything about what follows
+_RESETS = frozenset({"start", "dropped", "thinned"})  # lines before these events are not compared with lines after them
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class _LogState:
 
 
 class LogOrder:
-    """Follows the log of each node. `violations` are proven; `doubts` are offsets in the file at which one is possible."""
+    """Follows the log of each node. `violations` are proven; at the file's `uncertain_offsets` one is possible."""
 
     def __init__(self) -> None:
         self.violations: dict[str, Sequence[Event]] = {}
@@ -49,11 +49,11 @@ class LogOrder:
         self._ranges: list[_GrantRange] = []
 
     def add_violation(self, what: str, *events: Event) -> None:
-        """Record a violation and the lines that show it, once however often they are read."""
+        """Record a violation and the lines that show it, only once even if they are read again."""
         self.violations.setdefault(what, events)
 
     def has_all_grants_around(self, key: GrantKey) -> bool:
-        """Whether the leader's log is complete where this grant would be."""
+        """Return True if the leader's log is complete where this grant would be."""
         return any(known.first[0] == key[0] == known.last[0] and known.first <= key <= known.last for known in self._ranges)
 
     def advance(self, event: Event, offset: int) -> bool:
@@ -79,17 +79,18 @@ class LogOrder:
     def on_grant(self, event: Event, key: GrantKey, offset: int, *, expects_written: bool) -> None:
         """Check that a grant comes after the lower ones, and after the round before it was written."""
         state = self._states[event["node"]]
-        before = state.open_grant
+        term, index, _ = key
+        open_grant = state.open_grant
         if state.key_event is not None and key < state.key:
-            what = f"round {key[1]} was granted after a later grant by the same leader"
+            what = f"round {index} was granted after a later grant by the same leader"
             self._report(state, what, state.key_event, event, offset)
-        elif before is not None and before["term"] == key[0] and before["round"] != key[1]:
-            what = f"round {key[1]} was granted before round {before['round']} was written"
-            self._report(state, what, before, event, offset)
+        elif open_grant is not None and open_grant["term"] == term and open_grant["round"] != index:
+            what = f"round {index} was granted before round {open_grant['round']} was written"
+            self._report(state, what, open_grant, event, offset)
         state.open_grant = event if expects_written else None
         state.key = key
         state.key_event = event
-        if state.grants is not None and state.grants.first[0] == key[0]:
+        if state.grants is not None and state.grants.first[0] == term:
             state.grants.last = key
         elif state.complete_from < inf:
             state.grants = _GrantRange(key, key)
@@ -112,6 +113,7 @@ class LogOrder:
             state.key_event = event
 
     def _report(self, state: _LogState, what: str, earlier: Event, event: Event, offset: int) -> None:
+        """Record a violation if the log is complete from `earlier` to `event`. Otherwise mark `offset` as uncertain."""
         line = earlier.get("line")
         if isinstance(line, int) and line >= state.complete_from:
             self.add_violation(what, earlier, event)
@@ -120,7 +122,7 @@ class LogOrder:
 
 
 def _is_earlier(event: Event, latest: Event) -> bool:
-    """Whether a line was logged before the one that was read before it, so that it begins another copy or part of the log."""
+    """Return True if `event` was logged before `latest`, which means that it begins another copy or part of the log."""
     try:
         if "line" in event and "line" in latest and event["line"] <= latest["line"]:
             return True

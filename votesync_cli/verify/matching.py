@@ -1,8 +1,8 @@
 """Decides which message of a session's history a block is, or that the history does not cover the block.
 
-Numbers have no gaps, so message n has at least n - 1 blocks of its session above it. It may have more: a client of the text
-protocol can write under any name. So the acknowledged messages have to be in the file in their order, and a block between
-them that is none of them proves nothing, unless the history says that no other client uses the name.
+Sequence numbers have no gaps, so at least n - 1 blocks of its session precede message n. There may be more, because a client
+of the text protocol can write under any name. So the acknowledged messages must be in the file in their order, but an unknown
+block between them proves nothing, unless the history says that no other client uses the name.
 """
 
 from __future__ import annotations
@@ -16,24 +16,25 @@ from votesync_cli.verify.history import Proof, SentMessage, SessionHistory
 _HAS_PROOF = re.compile(rb"[^\0]")
 _YEAR_2001 = 10**15  # Unix microseconds
 
+# The values of `SessionMatcher.seen`, which has one byte per recorded message.
 UNSEEN = 0
 SEEN = 1
-TEXT_SEEN = 2  # with another time, which an unrecorded try may have had
+TEXT_SEEN = 2  # seen with another time, which an unrecorded attempt may have had
 
 
 class Kind(Enum):
-    """What a block is."""
+    """How a block relates to the history of its session."""
 
     RECORDED = auto()
     UNCOVERED = auto()  # somebody may have sent it without a record
-    TOO_EARLY = auto()  # like the next acknowledged message, but with too few blocks above it to be that one
+    TOO_EARLY = auto()  # equal to the next acknowledged message, but too few blocks precede it
     UNKNOWN = auto()  # no recorded message, at a position where an acknowledged one could be
     REPEATED = auto()
-    SWAPPED = auto()  # below a later message of its session
+    SWAPPED = auto()  # after a later message of its session
 
 
 class Match(NamedTuple):
-    """What a block is, and the index of the message that it is or that was due; -1 if there is none."""
+    """The kind of a block, and the index of its message or of the one that was expected there; -1 if there is none."""
 
     kind: Kind
     position: int = -1
@@ -47,16 +48,16 @@ class SessionMatcher:
     def __init__(self, history: SessionHistory) -> None:
         self.history = history
         self.seen = bytearray(len(history))
-        self.blocks = 0  # the number that the last block has, if the nodes did their job
+        self.blocks = 0  # the blocks so far, which is the last one's sequence number if the nodes are correct
         self.recorded = 0  # how many of the blocks are recorded messages
         self.expected = 0  # the index after the highest one that was seen
-        self.is_broken = False  # a violation is certain, so that the numbers of blocks mean nothing any more
+        self.is_broken = False  # a violation is certain, so counting blocks no longer gives their sequence numbers
         self._due = -1
-        self._guessed = -1  # the highest index that was passed for its text alone, maybe because of another client's block
+        self._guessed = -1  # the highest index that was matched by its text alone, possibly with another client's block
 
     @property
     def due(self) -> int:
-        """The index of the next message that has to be in the file; the length of the history if there is none."""
+        """The index of the next message that must be in the file, or the length of the history if there is none."""
         if self._due < self.expected:
             found = _HAS_PROOF.search(self.history.proofs, self.expected)
             self._due = found.start() if found else len(self.history)
@@ -68,11 +69,13 @@ class SessionMatcher:
         return self.history.is_exclusive and self.history.first == 1 and not self.history.holes
 
     def is_plain(self, count: int) -> bool:
-        """Whether the next `count` blocks should simply be the next messages, all acknowledged and sent to one node."""
+        """Return True if the next `count` blocks must be the next messages, all acknowledged and sent to one node."""
         history = self.history
         start = self.expected
         end = start + count
-        if end > len(history) or self.blocks + 1 < history.first + start or history.proofs.find(Proof.NOTHING, start, end) >= 0:
+        if end > len(history) or self.blocks + 1 < history.first + start:
+            return False
+        if history.proofs.find(Proof.NOTHING, start, end) >= 0:
             return False
         if history.versions and not history.versions.keys().isdisjoint(range(start, end)):
             return False
@@ -89,24 +92,26 @@ class SessionMatcher:
         """Identify the next block of the session."""
         history = self.history
         self.blocks += 1
-        own = self.blocks - history.first  # its index, unless another client has used the name
+        counted_index = self.blocks - history.first  # the block's index, unless another client has used the name
         due = self.due
-        is_counted = not (self.is_whole or self.is_broken)
-        if is_counted and self.expected <= own <= due and self._is_message(own, sent):
-            return self._accept(own)
-        if is_counted and own < due:
-            return Match(Kind.TOO_EARLY, due) if self._is_message(due, sent) else Match(Kind.UNCOVERED)
+        can_count = not (self.is_whole or self.is_broken)
+        if can_count and self.expected <= counted_index <= due and self._is_message(counted_index, sent):
+            return self._accept(counted_index)
+        if can_count and counted_index < due:
+            if self._is_message(due, sent):
+                return Match(Kind.TOO_EARLY, due)
+            return Match(Kind.UNCOVERED)
         if self._is_message(self.expected, sent):
             return self._accept(self.expected)
-        alike = history.find(sent.time, sent.text)
-        for index in alike:
+        candidates = history.find(sent.time, sent.text)
+        for index in candidates:
             if self.expected <= index <= due or (index <= self._guessed and self.seen[index] != SEEN):
                 return self._accept(index)
-        if not alike:
+        if not candidates:
             return self._match_unknown(sent)
-        if is_counted and self._may_be_unrecorded(sent):
+        if can_count and self._may_be_unrecorded(sent):
             return Match(Kind.UNCOVERED)
-        return self._reject(alike)
+        return self._reject(candidates)
 
     def _is_message(self, index: int, sent: SentMessage) -> bool:
         return index < len(self.history) and index not in self.history.holes and self.history.is_sent(index, sent)
@@ -118,34 +123,38 @@ class SessionMatcher:
         return Match(kind, index)
 
     def _may_be_unrecorded(self, sent: SentMessage) -> bool:
-        """Whether a block with the time and text of a recorded message may be another message, which has no record.
+        """Return True if a block with the time and text of a recorded message may be another, unrecorded message.
 
         A client can give several messages the same time. But two clients do not read the same microsecond from their clocks.
         """
         is_past_end = self.due == len(self.history)
         if is_past_end and self.history.is_open:
             return True
-        if sent.time > _YEAR_2001 and sent.time % 1000:
+        is_precise_clock_time = sent.time > _YEAR_2001 and sent.time % 1000 != 0
+        if is_precise_clock_time:
             return False
         return is_past_end or self.recorded < self.history.first + self.due - 1
 
-    def _reject(self, alike: list[int]) -> Match:
+    def _reject(self, candidates: list[int]) -> Match:
         """Classify a recorded message at a wrong position."""
-        index = next((index for index in alike if not self.seen[index]), None)
+        index = next((index for index in candidates if not self.seen[index]), None)
         if index is None and self.history.is_open and self.due == len(self.history) and not self.is_broken:
             return Match(Kind.UNCOVERED)  # the lost end of the history may have the same message again
         self.is_broken = True
         if index is None:
-            return Match(Kind.REPEATED, alike[0])
+            return Match(Kind.REPEATED, candidates[0])
         return self._accept(index, Kind.SWAPPED if index < self.expected else Kind.RECORDED)
 
     def _match_unknown(self, sent: SentMessage) -> Match:
+        """Classify a block whose time and text are not in the history."""
         history = self.history
         due = self.due
         if due == len(history):
-            return Match(Kind.UNKNOWN) if self.is_whole and not history.is_open else Match(Kind.UNCOVERED)
+            if self.is_whole and not history.is_open:
+                return Match(Kind.UNKNOWN)
+            return Match(Kind.UNCOVERED)
         if history.proofs[due] == Proof.TEXT and not self.is_whole and history.acknowledged(due).text == sent.text:
-            self.seen[due] = TEXT_SEEN  # the text identifies a message that is sent again (rule 58)
+            self.seen[due] = TEXT_SEEN  # a resent message has the same text, but may have a new time (invariant 58)
             self._guessed = due
             self.expected = due + 1
             return Match(Kind.UNCOVERED)

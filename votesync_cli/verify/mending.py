@@ -1,6 +1,6 @@
-"""Undoes what Windows, editors and mail do to a copy of a shared file, so that it can be judged by what it says.
+"""Normalizes a copy of a shared file that Windows, an editor or mail has changed: its encoding, line ends and whitespace.
 
-Only copies are mended, and the report says so: a project's own file is judged byte for byte.
+Only copies are normalized, and the report says so. A project's own file is checked byte for byte.
 """
 
 from __future__ import annotations
@@ -15,68 +15,70 @@ from typing import BinaryIO
 
 from node_runtime.protocol.blocks import SEPARATOR
 
-_PIECE = 1024 * 1024
-_HEADER = re.compile(rb"(?m)^Container \d{1,2}$")
-_TRIMMED = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]+ time: \d+ - message:)$")
+_CHUNK = 1024 * 1024
+_TRIMMED_HEADER = re.compile(rb"(?m)^Container \d{1,2}$")
+_TRIMMED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]+ time: \d+ - message:)$")
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 @contextlib.contextmanager
 def mended(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
-    """The file, or a mended copy of it for as long as the block runs, and what is different in that.
+    """Yield the file, or a temporary normalized copy of it, and a description of each thing that was normalized.
 
     A pipe can be read only once, so it is always copied. Raises: OSError.
     """
-    if file.is_file() and not _needs_it(file):
+    if file.is_file() and not _needs_normalizing(file):
         yield file, ()
         return
     with file.open("rb") as source, tempfile.NamedTemporaryFile(prefix="votesync-verify-") as target:
-        differences = _mend(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
+        differences = _write_normalized(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
         target.flush()
         yield Path(target.name), differences
 
 
-def _needs_it(file: Path) -> bool:
+def _needs_normalizing(file: Path) -> bool:
     with file.open("rb") as stream:
-        start = stream.read(_PIECE)
+        start = stream.read(_CHUNK)
         stream.seek(max(0, file.stat().st_size - len(SEPARATOR)))
         end = stream.read()
-    is_odd = start.startswith((codecs.BOM_UTF8, *_UTF16)) or b"\r\n" in start or _HEADER.search(start) is not None
-    return is_odd or end.endswith((b"\n\n", SEPARATOR[:-1]))
+    has_changed_start = (
+        start.startswith((codecs.BOM_UTF8, *_UTF16)) or b"\r\n" in start or _TRIMMED_HEADER.search(start) is not None
+    )
+    return has_changed_start or end.endswith((b"\n\n", SEPARATOR[:-1]))
 
 
-def _mend(source: BinaryIO, target: BinaryIO) -> tuple[str, ...]:
-    """Write the text as nodes write it; returns what was different."""
-    differences: dict[str, None] = {}  # in the order in which it was found
-    rest = feeds = b""
-    for piece in _utf8(source, differences):
-        lines, feed, rest = (rest + piece).rpartition(b"\n")
-        text = feeds + _plain(lines + feed, differences)
+def _write_normalized(source: BinaryIO, target: BinaryIO) -> tuple[str, ...]:
+    """Copy `source` to `target` in the form that nodes write. Return what was different."""
+    differences: dict[str, None] = {}  # used as an ordered set
+    rest = trailing_newlines = b""
+    for chunk in _read_as_utf8(source, differences):
+        lines, newline, rest = (rest + chunk).rpartition(b"\n")
+        text = trailing_newlines + _normalize_lines(lines + newline, differences)
         content = text.rstrip(b"\n")
         target.write(content)
-        feeds = text[len(content) :]  # empty lines, if nothing follows
-    if len(feeds) > 1 and not rest:
+        trailing_newlines = text[len(content) :]  # held back, since they may be empty lines at the end
+    if len(trailing_newlines) > 1 and not rest:
         differences["empty lines at its end"] = None
-        feeds = b"\n"
+        trailing_newlines = b"\n"
     if rest == SEPARATOR[:-1]:
-        differences["no line feed at its end"] = None
+        differences["no newline at its end"] = None
         rest = SEPARATOR
-    target.write(feeds + rest)
+    target.write(trailing_newlines + rest)
     return tuple(differences)
 
 
-def _plain(lines: bytes, differences: dict[str, None]) -> bytes:
+def _normalize_lines(lines: bytes, differences: dict[str, None]) -> bytes:
     if b"\r\n" in lines:
         differences["Windows line ends"] = None
         lines = lines.replace(b"\r\n", b"\n")
-    if _HEADER.search(lines) is not None:
-        differences["no spaces at the ends of its lines"] = None
-        lines = _TRIMMED.sub(rb"\g<0> ", lines)
+    if _TRIMMED_HEADER.search(lines) is not None:
+        differences["no trailing spaces"] = None
+        lines = _TRIMMED_LINE.sub(rb"\g<0> ", lines)
     return lines
 
 
-def _utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
-    start = source.read(_PIECE)
+def _read_as_utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
+    start = source.read(_CHUNK)
     decoder = None
     if start.startswith(_UTF16):
         differences["UTF-16"] = None
@@ -84,7 +86,7 @@ def _utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
     elif start.startswith(codecs.BOM_UTF8):
         differences["a byte order mark"] = None
         start = start.removeprefix(codecs.BOM_UTF8)
-    piece = start
-    while piece:
-        yield piece if decoder is None else decoder.decode(piece).encode()
-        piece = source.read(_PIECE)
+    chunk = start
+    while chunk:
+        yield chunk if decoder is None else decoder.decode(chunk).encode()
+        chunk = source.read(_CHUNK)

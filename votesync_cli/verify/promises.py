@@ -32,13 +32,13 @@ class CheckedRule(NamedTuple):
 RULES = {
     "framing": CheckedRule("order", "every byte belongs to a block or a separator"),
     "order": CheckedRule("order", "the blocks of each round are sorted by time"),
-    "session-order": CheckedRule("order", "a client's messages appear in the order of sending"),
+    "session-order": CheckedRule("order", "a client's messages appear in the order they were sent"),
     "complete": CheckedRule("order", "the file ends with a whole round"),
     "no-loss": CheckedRule("no-loss", "every acknowledged message is in the file", _HISTORIES),
     "no-duplicate": CheckedRule("no-duplicate", "each message is in the file at most once", _HISTORIES),
     "no-invention": CheckedRule("no-invention", "every block is a message that a client sent", _HISTORIES),
-    "real-time": CheckedRule("real-time", "a message precedes all sent after its acknowledgement", _HISTORIES),
-    "one-writer": CheckedRule("one-writer", "valid permissions to write never overlap", _VOTES),
+    "real-time": CheckedRule("real-time", "an acknowledged message precedes all that are sent later", _HISTORIES),
+    "one-writer": CheckedRule("one-writer", "no two nodes are allowed to write at the same time", _VOTES),
     "majority": CheckedRule("order", "a majority voted for every round", _VOTES),
     "agreement": CheckedRule("order", "all journals and the file have the same rounds", "the nodes' journals (--journals DIR)"),
     "copies": CheckedRule("prefix", "each node's copy is a prefix of the longest one"),
@@ -46,14 +46,15 @@ RULES = {
 
 
 def promise_of(rule: str) -> str:
-    """The sentence of the promise that a rule checks."""
+    """Return the promise that a rule checks, as a sentence."""
     return PROMISES[RULES[rule].promise]
 
 
 def rules_help() -> list[str]:
-    """The lines that explain the rules, grouped by promise."""
+    """Return the help lines that explain the rules, grouped by promise."""
     lines = []
     for key, sentence in PROMISES.items():
-        if rules := [f"  {name:<15}{rule.checks}" for name, rule in RULES.items() if rule.promise == key]:
+        rules = [f"  {name:<15}{rule.checks}" for name, rule in RULES.items() if rule.promise == key]
+        if rules:
             lines += [f"{sentence}:", *rules]
     return lines

@@ -1,9 +1,8 @@
-"""Reads `output.txt` in chunks and yields batches of blocks, framing faults, and one `FileEnd`.
+"""Reads `output.txt` in chunks and yields batches of blocks, malformed lines, and one `FileEnd`.
 
 Memory use does not grow with the file or its lines: a line longer than any node writes is skipped, not kept.
-A chunk that consists of native blocks and separators is split by one regular expression. If the text
-between the matches is empty or a separator, no byte was skipped. Any other chunk is read line
-by line to find out what is wrong with it.
+There are two paths. The fast one splits a chunk with one regular expression, and succeeds if there is nothing but separators
+between the blocks. Any other chunk is read line by line, to find out what is wrong with it.
 """
 
 from __future__ import annotations
@@ -14,32 +13,35 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import compress
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR, is_session, parse_body, text_fault
 from node_runtime.protocol.messages import MAX_MESSAGE, MAX_NODES
 
 CHUNK = 64 * 1024
 MAX_LINE = 64 * 1024
-MAX_DIGITS = 18  # of a time, or of a number that a text may be
+MAX_DIGITS = 18  # of a time, before the decimal point
+_QUOTED_BYTES = 200  # of a malformed line
 
-_FAST = re.compile(rb"Container (\d++) \nMensagem: client ([\w.:-]++) time: (\d++) - message: (.*+)\n")
+_NATIVE_BLOCK = re.compile(rb"Container (\d++) \nMensagem: client ([\w.:-]++) time: (\d++) - message: (.*+)\n")
 _HEADER = re.compile(rb"Container (\d{1,9}) ?\Z")
 _TORN_HEADER = re.compile(rb"C(o(n(t(a(i(n(e(r( (\d{1,2} ?)?)?)?)?)?)?)?)?)?)?")
-_BODY = b"Mensagem: "
-_BAR = SEPARATOR[:-1]
-_NODES = frozenset(b"%d" % node for node in range(MAX_NODES))
-_GAPS = frozenset((b"", SEPARATOR))
+_BODY_PREFIX = b"Mensagem: "
+_SEPARATOR_LINE = SEPARATOR[:-1]
+_NODE_IDS = frozenset(b"%d" % node for node in range(MAX_NODES))
+_VALID_GAPS = frozenset((b"", SEPARATOR))
 
 
 @dataclass(eq=False)
 class BlockBatch:
     """Blocks in the order of the file, as columns of bytes.
 
-    `gaps` has one item more than there are blocks: what stands before each block, and after the last one, which
-    is nothing or a separator. `plain`: all bodies are native with whole times. Otherwise `bodies` and `lines`
-    are given; a body that cannot be read has an empty session and time, and one of the seed's older kind a
-    session in brackets (`[3]`), which no native session can have.
+    `line` and `offset` say where the batch begins. `gaps[i]` is what precedes block `i`: nothing or a separator. The last gap
+    follows the last block.
+
+    A batch `is_uniform` if it came from the fast path: all bodies are native and have integer times. Other batches have
+    `bodies`, `lines` and `ends` instead of `raw`. There, a body that cannot be parsed has an empty session and time, and one
+    in the legacy format has its session in brackets (`[3]`), which no native session can have.
     """
 
     line: int
@@ -51,7 +53,7 @@ class BlockBatch:
     gaps: list[bytes]
     raw: bytes = b""
     plain: bool = True
-    width: int = 0  # of the times, if they are plain and equally long
+    width: int = 0  # the number of digits of every time in a uniform batch; 0 if they differ
     numeric: bool = False  # all texts are digits or empty
     bodies: list[bytes] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
@@ -65,27 +67,30 @@ class BlockBatch:
         """The indexes of the blocks that follow a separator; `len(batch)` if a separator ends the batch."""
         return list(compress(range(len(self.gaps)), self.gaps))
 
-    def line_of(self, place: int) -> int:
-        """The number of the block's first line."""
+    def line_of(self, index: int) -> int:
+        """Return the number of the first line of a block."""
         if not self.plain:
-            return self.lines[place]
-        return self.line + 2 * place + bisect_right(self.starts, place)
+            return self.lines[index]
+        return self.line + 2 * index + bisect_right(self.starts, index)
 
-    def body_of(self, place: int) -> bytes:
-        """The text after `Mensagem: `."""
+    def body_of(self, index: int) -> bytes:
+        """Return the text after `Mensagem: ` of a block."""
         if not self.plain:
-            return self.bodies[place]
-        return b"client %b time: %b - message: %b" % (self.sessions[place], self.times[place], self.texts[place])
+            return self.bodies[index]
+        return b"client %b time: %b - message: %b" % (self.sessions[index], self.times[index], self.texts[index])
 
     def round_ends(self) -> list[tuple[int, int]]:
-        """(line of the separator, offset after it) of each round that ends in this batch."""
+        """Return (line of the separator, offset after it) for each round that ends in this batch."""
         if not self.plain:
             return self.ends
-        places, at, starts = [], 0, self.starts
-        for place in starts:
-            at = 0 if place == 0 else self.raw.index(b"\n" + SEPARATOR, at) + 1
-            places.append((self.line_of(place) - 1 if place < len(self) else self.last_line, self.offset + at + len(SEPARATOR)))
-        return places
+        ends = []
+        position = 0  # of the separator in `raw`
+        for index in self.starts:
+            if index > 0:
+                position = self.raw.index(b"\n" + SEPARATOR, position) + 1
+            line = self.line_of(index) - 1 if index < len(self) else self.last_line
+            ends.append((line, self.offset + position + len(SEPARATOR)))
+        return ends
 
     @property
     def last_line(self) -> int:
@@ -95,7 +100,7 @@ class BlockBatch:
 
 @dataclass(frozen=True, slots=True)
 class Malformed:
-    """Bytes that belong to no block and no separator: `count` lines from `line` on, of which `text` shows the first."""
+    """`count` lines, from `line` on, that are neither a block nor a separator. `text` quotes the first of them."""
 
     line: int
     text: bytes
@@ -105,109 +110,127 @@ class Malformed:
 
 @dataclass(frozen=True, slots=True)
 class FileEnd:
-    """How the file ends. `open_line`: the first line of an unfinished round, or 0; `torn`: an incomplete last line."""
+    """How the file ends."""
 
     size: int
-    open_line: int
-    torn: bytes | None = None
-    torn_line: int = 0
+    open_line: int  # the first line of a last round without a separator, or 0
+    torn: bytes | None = None  # an incomplete last line or block
+    torn_line: int = 0  # the line at which `torn` begins; without it, the line after the last
 
 
 def read_blocks(
-    stream: BinaryIO, upto: int | None = None, progress: Callable[[int], None] | None = None
+    stream: BinaryIO, limit: int | None = None, progress: Callable[[int], None] | None = None
 ) -> Iterator[BlockBatch | Malformed | FileEnd]:
-    """Read a file, or its first `upto` bytes; `progress` gets the number of bytes read after each chunk.
+    """Read a file, or its first `limit` bytes; `progress` gets the number of bytes read after each chunk.
 
     Raises: OSError.
     """
     scanner = _Scanner()
     rest = b""
     size = 0
-    while data := stream.read(CHUNK if upto is None else min(CHUNK, upto - size)):
+    while data := stream.read(CHUNK if limit is None else min(CHUNK, limit - size)):
         size += len(data)
         chunk = rest + data if rest else data
-        cut = _cut(chunk)
+        cut = _find_split_point(chunk)
         rest = chunk[cut:]
         if cut:
-            yield from scanner.take(chunk[:cut])
+            yield from scanner.take_lines(chunk[:cut])
         if len(rest) > MAX_LINE:
-            start, (rest, skipped) = rest, _skip_line(stream, None if upto is None else upto - size)
+            start = rest
+            remaining = None if limit is None else limit - size
+            rest, skipped = _skip_line(stream, remaining)
             size += skipped
-            yield from scanner.overlong(start, len(start) + skipped - len(rest))
+            yield from scanner.take_overlong_line(start, len(start) + skipped - len(rest))
         if progress is not None:
             progress(size)
     yield from scanner.finish(rest, size)
 
 
-def _cut(chunk: bytes) -> int:
-    """The end of the last complete block in `chunk`; else of the last complete line; else 0."""
-    at = chunk.rfind(b"\nContainer ") + 1
-    return at if len(chunk) - at <= MAX_LINE and at else chunk.rfind(b"\n") + 1
+def _find_split_point(chunk: bytes) -> int:
+    """Return where the last block of `chunk` begins, since it may be incomplete, or else the end of the last whole line."""
+    last_block = chunk.rfind(b"\nContainer ") + 1
+    if last_block and len(chunk) - last_block <= MAX_LINE:
+        return last_block
+    return chunk.rfind(b"\n") + 1
 
 
-def _skip_line(stream: BinaryIO, most: int | None) -> tuple[bytes, int]:
-    """Read to the end of the line, keeping no more than a chunk; returns what follows it, and how much was read."""
-    read_on = 0
-    while data := stream.read(CHUNK if most is None else min(CHUNK, most - read_on)):
-        read_on += len(data)
+def _skip_line(stream: BinaryIO, limit: int | None) -> tuple[bytes, int]:
+    """Discard the rest of a line, reading up to `limit` bytes. Return the bytes read after it, and the total read."""
+    bytes_read = 0
+    while data := stream.read(CHUNK if limit is None else min(CHUNK, limit - bytes_read)):
+        bytes_read += len(data)
         end = data.find(b"\n") + 1
         if end:
-            return data[end:], read_on
-    return b"", read_on
+            return data[end:], bytes_read
+    return b"", bytes_read
+
+
+class _Header(NamedTuple):
+    """A `Container` line whose `Mensagem` line has not been read yet."""
+
+    line: int
+    node: bytes
+    text: bytes
 
 
 class _Scanner:
-    """The state of reading: the next line's number, its offset, and what the slow path has left over."""
+    """Parses chunks of whole lines. It keeps the number and offset of the next line, and an unfinished block or round."""
 
     def __init__(self) -> None:
         self.line = 1
         self.offset = 0
-        self.round_line = 0  # the first line of the open round, 0 where none is open
-        self._header: tuple[int, bytes, bytes] | None = None  # line, node, whole line
+        self.round_line = 0  # the first line of the open round, or 0
+        self._header: _Header | None = None
         self._batch = BlockBatch(0, 0, [], [], [], [], [b""], plain=False)
 
-    def take(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
+    def take_lines(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
-        batch = None if self._header is not None else self._fast(chunk)
+        batch = None if self._header is not None else self._parse_fast(chunk)
         if batch is None:
-            yield from self._careful(chunk)
+            yield from self._parse_by_line(chunk)
             return
-        last = batch.gaps[-1]
-        if len(batch) and not last:
-            place = batch.starts[-1] if batch.starts else 0
-            self.round_line = batch.line_of(place) if batch.starts or not self.round_line else self.round_line
-        elif last:
+        if batch.gaps[-1]:
             self.round_line = 0
+        elif batch.starts:
+            self.round_line = batch.line_of(batch.starts[-1])
+        elif not self.round_line:
+            self.round_line = batch.line_of(0)
         self.line = batch.last_line + 1
         self.offset += len(chunk)
         yield batch
 
-    def _fast(self, chunk: bytes) -> BlockBatch | None:
-        """The whole chunk as one batch if it is provably well framed; else None."""
-        parts = _FAST.split(chunk)
-        gaps, nodes, texts = parts[0::5], parts[1::5], parts[4::5]
-        if not nodes or not _GAPS.issuperset(gaps) or not _NODES.issuperset(nodes) or (gaps[0] and not self.round_line):
+    def _parse_fast(self, chunk: bytes) -> BlockBatch | None:
+        """Return the chunk as one batch if it has only valid native blocks and separators, otherwise None."""
+        parts = _NATIVE_BLOCK.split(chunk)
+        # `split` returns the text before each match, followed by the match's four groups.
+        gaps = parts[0::5]
+        nodes = parts[1::5]
+        sessions = parts[2::5]
+        times = parts[3::5]
+        texts = parts[4::5]
+        if not nodes or not _VALID_GAPS.issuperset(gaps) or not _NODE_IDS.issuperset(nodes):
+            return None
+        if gaps[0] and not self.round_line:  # a separator without a block before it
             return None
         joined = b"".join(texts)
         numeric = joined.isdigit()
-        if not numeric and not _printable(joined):
+        if not numeric and not _is_printable(joined):
             return None
         if len(joined) > MAX_MESSAGE and max(map(len, texts)) > MAX_MESSAGE:
             return None
-        times = parts[3::5]
         widths = set(map(len, times))
         if max(widths) > MAX_DIGITS:
             return None
         width = 0 if len(widths) > 1 else widths.pop()
-        return BlockBatch(self.line, self.offset, nodes, parts[2::5], times, texts, gaps, chunk, True, width, numeric)
+        return BlockBatch(self.line, self.offset, nodes, sessions, times, texts, gaps, raw=chunk, width=width, numeric=numeric)
 
     # --- the slow path ---
 
-    def _careful(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
+    def _parse_by_line(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         lines = chunk.split(b"\n")
         del lines[-1]  # chunks end with a newline
-        if self._header is None and b"Container " not in chunk and _BAR not in chunk and b"Mensagem:" not in chunk:
-            yield Malformed(self.line, lines[0][:200], "not a block and not a separator", len(lines))
+        if self._header is None and b"Container " not in chunk and _SEPARATOR_LINE not in chunk and b"Mensagem:" not in chunk:
+            yield Malformed(self.line, lines[0][:_QUOTED_BYTES], "not a block and not a separator", len(lines))
             self.line += len(lines)
             self.offset += len(chunk)
             return
@@ -228,31 +251,31 @@ class _Scanner:
             yield Malformed(self.line, line, "the line ends in CR LF instead of LF")
             line = line[:-1]
         if self._header is not None:
-            if line.startswith(_BODY):
-                yield from self._take_block(line[len(_BODY) :])
+            if line.startswith(_BODY_PREFIX):
+                yield from self._take_block(line[len(_BODY_PREFIX) :])
                 return
-            yield Malformed(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header.text, "a `Container` line without its `Mensagem` line")
             self._header = None
         header = _HEADER.match(line)
         if header is not None:
-            if header[1] not in _NODES:
-                yield Malformed(self.line, line, f"a node id has to be between 0 and {MAX_NODES - 1}")
+            if header[1] not in _NODE_IDS:
+                yield Malformed(self.line, line, f"a node id must be between 0 and {MAX_NODES - 1}")
             elif not line.endswith(b" "):
-                yield Malformed(self.line, line, "the trailing space of the `Container` line is missing")
-            self._header = (self.line, header[1], line)
-        elif line == _BAR:
+                yield Malformed(self.line, line, "the `Container` line lacks its trailing space")
+            self._header = _Header(self.line, header[1], line)
+        elif line == _SEPARATOR_LINE:
             if not self.round_line:
                 yield Malformed(self.line, line, "a separator without a block before it")
             else:
-                self._close(self.offset + len(line) + 1)
+                self._close_round(self.offset + len(line) + 1)
         elif line.startswith(b"Mensagem:"):
-            yield Malformed(self.line, line[:200], "a `Mensagem` line without its `Container` line")
+            yield Malformed(self.line, line[:_QUOTED_BYTES], "a `Mensagem` line without its `Container` line")
         elif line.startswith(b"#") and not line.strip(b"#"):
-            yield Malformed(self.line, line[:200], f"a separator has 56 #, but this line has {len(line)}")
+            yield Malformed(self.line, line[:_QUOTED_BYTES], f"a separator has 56 #, but this line has {len(line)}")
         else:
-            yield Malformed(self.line, line[:200], "not a block and not a separator")
+            yield Malformed(self.line, line[:_QUOTED_BYTES], "not a block and not a separator")
 
-    def _close(self, end: int) -> None:
+    def _close_round(self, end: int) -> None:
         self._batch.gaps[-1] = SEPARATOR
         self._batch.ends.append((self.line, end))
         self.round_line = 0
@@ -261,11 +284,11 @@ class _Scanner:
         assert self._header is not None
         line, node, _ = self._header
         self._header = None
-        fault = _body_fault(body)
-        if fault:
-            yield Malformed(line + 1, _BODY + body[:200], fault)
+        problem = _describe_invalid_body(body)
+        if problem:
+            yield Malformed(line + 1, _BODY_PREFIX + body[:_QUOTED_BYTES], problem)
         self.round_line = self.round_line or line
-        session, time, text = _columns(body)
+        session, time, text = _split_body(body)
         batch = self._batch
         batch.gaps.append(b"")
         batch.nodes.append(node)
@@ -275,71 +298,75 @@ class _Scanner:
         batch.bodies.append(body)
         batch.lines.append(line)
 
-    def overlong(self, start: bytes, size: int) -> Iterator[BlockBatch | Malformed]:
+    def take_overlong_line(self, start: bytes, size: int) -> Iterator[BlockBatch | Malformed]:
         """Handle a line of `size` bytes, longer than any node writes; only its start was kept."""
         if self._header is not None:
-            yield Malformed(self.line - 1, self._header[2], "a `Container` line without its `Mensagem` line")
+            yield Malformed(self.line - 1, self._header.text, "a `Container` line without its `Mensagem` line")
             self._header = None
         yield from self._flush()
-        yield Malformed(self.line, start[:200], f"a line of more than {MAX_LINE:,} bytes, which no node writes")
+        yield Malformed(self.line, start[:_QUOTED_BYTES], f"a line of more than {MAX_LINE:,} bytes, which no node writes")
         self.line += 1
         self.offset += size
 
     def finish(self, rest: bytes, size: int) -> Iterator[BlockBatch | Malformed | FileEnd]:
         """Process the last bytes, which may lack their newline."""
-        whole = rest.rfind(b"\n") + 1
-        if whole:
-            yield from self.take(rest[:whole])
-        torn = rest[whole:]
-        if torn and not self._may_go_on(torn):
-            yield Malformed(self.line, torn[:200], "not a block and not a separator")
+        complete_size = rest.rfind(b"\n") + 1
+        if complete_size:
+            yield from self.take_lines(rest[:complete_size])
+        torn = rest[complete_size:]
+        if torn and not self._is_valid_prefix(torn):
+            yield Malformed(self.line, torn[:_QUOTED_BYTES], "not a block and not a separator")
             torn = b""
-        if torn == _BAR:
-            self._close(self.offset + len(torn))
+        if torn == _SEPARATOR_LINE:
+            self._close_round(self.offset + len(torn))
             yield from self._flush()
         torn_line = self.line
         if self._header is not None:
-            torn, torn_line = self._header[2] + b"\n" + torn, self._header[0]
+            torn = self._header.text + b"\n" + torn
+            torn_line = self._header.line
         yield FileEnd(size, self.round_line, torn or None, torn_line)
 
-    def _may_go_on(self, torn: bytes) -> bool:
-        """Whether a last line without newline is the beginning of a valid one."""
+    def _is_valid_prefix(self, torn: bytes) -> bool:
+        """Return True if a last line without a newline is the beginning of a valid line."""
         if self._header is not None:
-            return _BODY.startswith(torn[: len(_BODY)])
-        if self.round_line and torn == _BAR[: len(torn)]:
+            return _BODY_PREFIX.startswith(torn[: len(_BODY_PREFIX)])
+        if self.round_line and torn == _SEPARATOR_LINE[: len(torn)]:
             return True
         return _TORN_HEADER.fullmatch(torn) is not None
 
 
-def _printable(joined: bytes) -> bool:
+def _is_printable(joined: bytes) -> bool:
     try:
         return joined.replace(b"\t", b"").decode().isprintable()
     except UnicodeDecodeError:
         return False
 
 
-def _body_fault(body: bytes) -> str:
-    """Why no node can have written this body; empty if one can."""
+def _describe_invalid_body(body: bytes) -> str:
+    """Return why no node can have written this body, or an empty string if it is valid."""
     try:
         text = body.decode()
     except UnicodeDecodeError:
         return "the body is not UTF-8"
     if len(body) > MAX_MESSAGE + 256:
-        return f"the body is longer than {MAX_MESSAGE:,} bytes and its heading"
+        return f"the body is longer than the limit of {MAX_MESSAGE:,} bytes for a message"
+    # `text_fault` also limits the length, which a body may exceed by its prefix. So each half is checked separately.
     half = len(text) // 2
     control = text_fault(text[:half]) or text_fault(text[half:])
     return f"the body {control}" if control else ""
 
 
-def _columns(body: bytes) -> tuple[bytes, bytes, bytes]:
-    """Session, time and text of a body; if it is malformed, two empty values and the whole body."""
+def _split_body(body: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return the session, time and text of a body. For a free-form body, return two empty values and the body."""
     try:
         parsed = parse_body(body.decode())
     except UnicodeDecodeError:
         parsed = None
     if parsed is None or len(parsed.time.partition(".")[0]) > MAX_DIGITS or not parsed.time.isascii():
         return b"", b"", body
-    session = parsed.session if body.startswith(b"client ") else f"[{parsed.session}]"
-    if body.startswith(b"client ") and not is_session(session):
+    session = parsed.session
+    if not body.startswith(b"client "):  # the legacy format
+        session = f"[{session}]"
+    elif not is_session(session):
         return b"", b"", body
     return session.encode(), parsed.time.encode(), parsed.text.encode()

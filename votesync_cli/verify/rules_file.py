@@ -1,7 +1,6 @@
 """The rules that need only the file: `framing`, `order`, `session-order`, `complete`.
 
-Each first checks whole columns at once with builtins; only if that fails, it checks the
-blocks one by one.
+For speed, each rule first checks a whole batch with builtins. Only if that fails does it check the blocks one by one.
 """
 
 from __future__ import annotations
@@ -30,39 +29,42 @@ class Framing:
         self.findings = Findings()
         self.blocks = 0
         self.rounds = 0
-        self.unread = 0
+        self._free_form_blocks = 0
         self.has_zeros = False
         self._last: BlockBatch | None = None
 
     def feed(self, batch: BlockBatch) -> None:
-        """Count, and keep the last block."""
+        """Count the blocks and rounds, and remember the last batch that has a block."""
         self._last = batch or self._last
         self.blocks += len(batch)
         self.rounds += len(batch.starts)
         if not batch.plain:
-            self.unread += batch.times.count(b"")
+            self._free_form_blocks += batch.times.count(b"")
 
-    def fault(self, fault: Malformed) -> None:
-        """Count bytes that belong to no block."""
-        self.has_zeros |= b"\0" in fault.text
-        place = Place(fault.line, text_of(fault.text))
-        self.findings.add(f"line {fault.line}: {fault.what}", place, count=fault.count, hint=EXPECTED_FORM)
+    def fault(self, malformed: Malformed) -> None:
+        """Record malformed lines as violations."""
+        self.has_zeros |= b"\0" in malformed.text
+        place = Place(malformed.line, text_of(malformed.text))
+        self.findings.add(f"line {malformed.line}: {malformed.what}", place, count=malformed.count, hint=EXPECTED_FORM)
 
     def finish(self) -> Judged:
-        """PASS if there was no fault."""
+        """Return the result of `framing`."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
-        if self.unread:
-            detail += f"; {plural(self.unread, 'body') if self.unread == 1 else f'{self.unread:,} bodies'} of a free form"
-        return Judged("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "a block")
+        if self._free_form_blocks:
+            detail += f"; {plural(self._free_form_blocks, 'free-form message')}"
+        return Judged("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
 
     def judge_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0) -> Judged:
-        """FAIL for an unfinished round or line, unless the file is growing, and for a file that is shorter than recorded."""
+        """Return the result of `complete`.
+
+        An unfinished last round or line is a violation, unless the file is growing. So is a file that is shorter than recorded.
+        """
         findings = Findings()
         if is_growing and (end.torn is not None or end.open_line):
             coverage = Coverage(self.rounds, self.rounds + 1, "round")
             needs = "a file that is no longer being written"
             return Judged("complete", "the last round is still being written", findings, coverage, needs)
-        detail = "a restarted cluster may complete it"
+        detail = "restarting the cluster may complete the file"
         if end.size < recorded_size:
             findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
             detail = ""
@@ -74,31 +76,32 @@ class Framing:
             last = place_of(self._last, len(self._last) - 1)
             findings.add(f"the last round starts at line {end.open_line} and has no separator at its end", last)
         else:
-            detail = "the last round is closed"
-        return Judged(
-            "complete", detail if self.blocks else "", findings, Coverage(self.rounds, self.rounds, "round"), "a block"
-        )
+            detail = "the last round is complete"
+        if not self.blocks:
+            detail = ""
+        return Judged("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), "at least one block")
 
 
 class RoundOrder:
-    """Inside a round, blocks ascend by (time, node id).
+    """`order`: within a round, the blocks are sorted by (time, node id). Blocks without a valid time are skipped.
 
-    The rest of the key is not in the file: the sequence number, and the session, for which a client of the text protocol can
-    show any name. A node takes decimal
-    times of the seed's protocol as whole microseconds, the seed itself as they are: two neighbours are in order if
-    either way of reading says so. Blocks without a valid time are passed over.
+    The nodes also sort by session and sequence number, but that cannot be checked: the file has no sequence numbers, and a
+    client of the text protocol can show any session name.
+
+    Times of the legacy text protocol may have decimals. Nodes truncate them to whole microseconds, but the original
+    implementation did not. Two neighbours count as sorted if they are sorted either way.
     """
 
     def __init__(self) -> None:
         self.findings = Findings()
-        self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is of the same round
+        self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare neighbours; the last block of a batch is compared with the first of the next."""
         if not batch.plain:
-            self._feed_carefully(batch)
+            self._feed_each_block(batch)
             return
         if not batch.gaps[0] and self._last is not None:
             self._compare(self._last, (batch, 0))
@@ -106,119 +109,130 @@ class RoundOrder:
         times: list[Any] = batch.times
         if not batch.width:
             times = list(map(int, times))
-        rising = bytes(map(lt, times, islice(times, 1, None)))
-        at = rising.find(0)
-        while at >= 0:
-            if not batch.gaps[at + 1]:
-                self._compare((batch, at), (batch, at + 1))
-            at = rising.find(0, at + 1)
+        # One byte per pair of neighbours, so that `find` can jump to the few pairs whose time does not increase.
+        increases = bytes(map(lt, times, islice(times, 1, None)))
+        index = increases.find(0)
+        while index >= 0:
+            if not batch.gaps[index + 1]:
+                self._compare((batch, index), (batch, index + 1))
+            index = increases.find(0, index + 1)
         self._last = None if batch.gaps[-1] else (batch, len(batch) - 1)
 
-    def _feed_carefully(self, batch: BlockBatch) -> None:
-        for place in range(len(batch)):
-            if batch.gaps[place]:
+    def _feed_each_block(self, batch: BlockBatch) -> None:
+        for index in range(len(batch)):
+            if batch.gaps[index]:
                 self._last = None
-            if not batch.times[place]:
+            if not batch.times[index]:
                 self._skipped += 1
                 continue
             self._compared += 1
             if self._last is not None:
-                self._compare(self._last, (batch, place))
-            self._last = (batch, place)
+                self._compare(self._last, (batch, index))
+            self._last = (batch, index)
         if batch.gaps[-1]:
             self._last = None
 
-    def _compare(self, one: tuple[BlockBatch, int], other: tuple[BlockBatch, int]) -> None:
-        before, after = _key(*one), _key(*other)
-        if before[1:] <= after[1:] or before[0] < after[0]:
+    def _compare(self, first: tuple[BlockBatch, int], second: tuple[BlockBatch, int]) -> None:
+        """Record a violation if two neighbouring blocks, each given as (batch, index), are out of order."""
+        first_time, first_key = _sort_key(*first)
+        second_time, second_key = _sort_key(*second)
+        if first_key <= second_key or first_time < second_time:
             return
-        part = "node id" if before[1] == after[1] else "time"
-        first, second = place_of(*one), place_of(*other)
-        self.findings.add(
-            f"line {second.line} comes after line {first.line} in the same round, but has a smaller {part}", first, second
-        )
+        field = "node id" if int(first_time) == int(second_time) else "time"
+        above = place_of(*first)
+        below = place_of(*second)
+        what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
+        self.findings.add(what, above, below)
 
     def finish(self) -> Judged:
-        """PASS if no two neighbours are out of order."""
-        passed_over = f"{plural(self._skipped, 'block')} without a valid time" if self._skipped else ""
+        """Return the result of `order`."""
+        parts = []
+        if self.findings.count:
+            parts.append(f"{plural(self._compared, 'block')} checked")
+        elif self._compared:
+            parts.append(f"{plural(self._compared, 'block')} sorted by time and node id within their rounds")
+        if self._skipped:
+            parts.append(f"{plural(self._skipped, 'block')} without a valid time")
         coverage = Coverage(self._compared, self._compared + self._skipped, "block")
-        if not self._compared:
-            return Judged("order", passed_over, self.findings, coverage, "a block with a valid time")
-        should = "to be " if self.findings.count else ""
-        detail = f"{plural(self._compared, 'block')} {should}sorted by time and node id within their rounds"
-        return Judged("order", "; ".join(filter(None, (detail, passed_over))), self.findings, coverage, "a time in each block")
+        needs = "a time in each block" if self._compared else "a block with a valid time"
+        return Judged("order", "; ".join(parts), self.findings, coverage, needs)
 
 
-def _key(batch: BlockBatch, place: int) -> tuple[Decimal | int, int, int]:
-    """(exact time, whole time, node)."""
-    time = batch.times[place]
+def _sort_key(batch: BlockBatch, index: int) -> tuple[Decimal | int, tuple[int, int]]:
+    """Return the exact time of a block, and the key by which nodes sort it: (whole microseconds, node id)."""
+    time = batch.times[index]
     exact = Decimal(time.decode()) if b"." in time else int(time)
-    return exact, int(exact), int(batch.nodes[place])
+    return exact, (int(exact), int(batch.nodes[index]))
 
 
 class SessionOrder:
     """`session-order`: the blocks of each session are in the order in which its client sent them.
 
     Only a history proves a violation, because a client may send any numbers in any order. Without one, a session is covered
-    if its texts are whole numbers that ascend by one. Memory: one entry per session.
+    if its texts are consecutive integers. Memory: one entry per session.
     """
 
     def __init__(self) -> None:
-        self._next: dict[bytes, int] = {}  # of the sessions whose texts have ascended by one so far
-        self._others: set[bytes] = set()
-        self._breaks: dict[bytes, str] = {}  # where the numbers of a session stopped ascending by one
+        self._next_number: dict[bytes, int] = {}  # of each session whose texts have been consecutive integers so far
+        self._unnumbered: set[bytes] = set()  # all other sessions
+        self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
 
     @property
     def sessions(self) -> int:
         """How many sessions there are."""
-        return len(self._next) + len(self._others - {b""})
+        return len(self._next_number) + len(self._unnumbered - {b""})
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare the texts with one counter per session; on a mismatch, check each block."""
-        expected = self._next
+        expected = self._next_number
         present = set(batch.sessions)
-        if present <= self._others:
+        if present <= self._unnumbered:
             return
-        if not batch.numeric or not batch.plain or not self._others.isdisjoint(present):
-            self._feed_carefully(batch)
+        if not batch.numeric or not batch.plain or not self._unnumbered.isdisjoint(present):
+            self._feed_each_block(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
         try:
             for session in present - counters.keys():
                 counters[session] = count(int(batch.texts[batch.sessions.index(session)]))
-            fits = all(map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions))))
-        except ValueError:  # an empty text, or one of more digits than `int` takes
-            fits = False
-        if not fits:
-            self._feed_carefully(batch)
+            # For speed, builtins compare each text with the next value of its session's counter.
+            is_consecutive = all(map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions))))
+        except ValueError:  # an empty text, or one of more digits than `int` accepts
+            is_consecutive = False
+        if not is_consecutive:
+            self._feed_each_block(batch)
             return
         for session, counter in counters.items():
             expected[session] = next(counter)
 
-    def _feed_carefully(self, batch: BlockBatch) -> None:
+    def _feed_each_block(self, batch: BlockBatch) -> None:
         for index, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
-            if session in self._others:
+            if session in self._unnumbered:
                 continue
             number = number_in(text) if session else None
-            due = self._next.pop(session, number)
-            if number is not None and number == due:
-                self._next[session] = number + 1
+            expected = self._next_number.pop(session, number)
+            if number is not None and number == expected:
+                self._next_number[session] = number + 1
                 continue
-            self._others.add(session)
-            if number is not None and due is not None:
-                self._breaks[session] = (
-                    f"session {text_of(session)} has {number} after {due - 1} in line {batch.line_of(index)}"
+            self._unnumbered.add(session)
+            if number is not None and expected is not None:
+                self._jumps[session] = (
+                    f"session {text_of(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
                 )
 
     def finish(self, swaps: Findings, recorded: Collection[bytes]) -> Judged:
-        """Return the result. Histories show the `swaps`, and have every block of the `recorded` sessions."""
-        ordered = self._others.intersection(recorded)
-        uncovered = self._others - ordered
+        """Return the result. `swaps` were found with the histories, which have every block of the `recorded` sessions."""
+        ordered = self._unnumbered.intersection(recorded)
+        uncovered = self._unnumbered - ordered
         parts = []
-        if self._next:
-            parts.append(f"{plural(len(self._next), 'session')} {'ascends' if len(self._next) == 1 else 'ascend'} by one")
-        if ordered:
-            parts.append(f"{plural(len(ordered), 'session')} {'to be ' if swaps.count else ''}in the order of sending")
-        parts += [where for session, where in self._breaks.items() if session in uncovered][:1]
-        coverage = Coverage(len(self._next) + len(ordered), len(self._next) + len(self._others), "session")
+        if self._next_number:
+            parts.append(f"{plural(len(self._next_number), 'session')} with consecutively numbered messages")
+        if ordered and swaps.count:
+            parts.append(f"{plural(len(ordered), 'session')} checked against the histories")
+        elif ordered:
+            parts.append(f"{plural(len(ordered), 'session')} in the same order as in the histories")
+        jumps = [jump for session, jump in self._jumps.items() if session in uncovered]
+        if jumps:
+            parts.append(jumps[0])
+        coverage = Coverage(len(self._next_number) + len(ordered), len(self._next_number) + len(self._unnumbered), "session")
         return Judged("session-order", "; ".join(parts), swaps, coverage, describe_missing_histories(uncovered))

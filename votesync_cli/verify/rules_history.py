@@ -18,21 +18,21 @@ from votesync_cli.verify.matching import UNSEEN, Kind, Match, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
 
-SHORT = 60  # characters of a message that are quoted in a sentence
-_CLOCK = "two histories from one machine since it was started (the same `boot`), as no other clocks can be compared"
-_ALL_LINES = "histories in which no line is missing"
+_MAX_QUOTED_CHARS = 60  # of a message in a sentence
+_NEEDS_COMMON_CLOCK = "two histories from the same machine and the same `boot`, because other clocks cannot be compared"
+_NEEDS_ALL_LINES = "histories without missing lines"
 
 
-class _Latest(NamedTuple):
+class _LatestSent(NamedTuple):
     """Of all blocks so far, the one that was sent last."""
 
     invoked: int
     batch: BlockBatch
-    place: int
+    block: int  # its index in the batch
 
 
 class _Substitute(NamedTuple):
-    """The first block that stands where an acknowledged message is due. It matters if that message turns out to be lost."""
+    """The first block found where an acknowledged message was expected. It is reported if that message is lost."""
 
     kind: Kind
     number: int  # of the block in its session
@@ -41,33 +41,37 @@ class _Substitute(NamedTuple):
 
 
 class HistoryJudge:
-    """Judges all four rules in one go, and finds the `swaps` for `session-order`."""
+    """Checks all four rules in one pass, and finds the `swaps` for `session-order`."""
 
     def __init__(self, histories: Histories) -> None:
         self._histories = histories
         self._sessions = {name: SessionMatcher(history) for name, history in histories.sessions.items()}
-        self._latest: dict[int, _Latest] = {}  # by clock
+        self._latest: dict[int, _LatestSent] = {}  # by clock
         self._substitutes: dict[tuple[bytes, int], _Substitute] = {}  # by session and index
         self._uncovered: Counter[bytes] = Counter()  # blocks, by session
         self._blocks = 0
         self._untimed = 0  # recorded blocks whose clock is unknown
-        self._unrouted = 0  # recorded blocks that name a node which their client may have used without a record
+        self._unknown_node = 0  # recorded blocks that name a node which their client may have used without a record
         self.swaps = Findings()
-        self._loss = Findings()
-        self._double = Findings()
-        self._invented = Findings()
-        self._late = Findings()
+        self._losses = Findings()
+        self._duplicates = Findings()
+        self._inventions = Findings()
+        self._real_time_violations = Findings()
 
     def feed(self, batch: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
         self._blocks += len(batch)
         if not (batch.plain and self._feed_fast(batch)):
-            for place in range(len(batch)):
-                self._feed_block(batch, place)
+            for block in range(len(batch)):
+                self._feed_block(batch, block)
 
     # --- in bulk ---
 
     def _feed_fast(self, batch: BlockBatch) -> bool:
+        """Accept a batch whose blocks are the next messages of their sessions. Otherwise change nothing and return False.
+
+        For speed, whole columns are compared with builtins.
+        """
         counts = Counter(batch.sessions)
         rows = {}
         nodes = {}
@@ -86,106 +90,110 @@ class HistoryJudge:
             return False
         if any(nodes[name] != int(node) for name, node in set(zip(batch.sessions, batch.nodes, strict=True))):
             return False
+        # For each block, take the next recorded row of its session. Then turn the rows into columns.
         texts, times, invoked, acked = zip(*map(next, map(rows.__getitem__, batch.sessions)), strict=True)
         if list(texts) != batch.texts or list(times) != list(map(int, batch.times)) or _has_leading_zero(batch.times):
             return False
         clock = clocks.pop()
         latest = self._latest.get(clock)
+        # For `real-time`: no block may be acknowledged before the latest send of the blocks that precede it.
         newest = list(accumulate(invoked, max, initial=latest.invoked if latest else 0))
         if not all(map(le, newest, acked)):
             return False
         if newest[-1] > newest[0]:
-            self._latest[clock] = _Latest(newest[-1], batch, invoked.index(newest[-1]))
+            self._latest[clock] = _LatestSent(newest[-1], batch, invoked.index(newest[-1]))
         for name, count in counts.items():
             self._sessions[name].skip(count)
         return True
 
     # --- block by block ---
 
-    def _feed_block(self, batch: BlockBatch, place: int) -> None:
-        name = batch.sessions[place]
+    def _feed_block(self, batch: BlockBatch, block: int) -> None:
+        name = batch.sessions[block]
         session = self._sessions.get(name)
         if session is None:
             self._uncovered[name] += 1
             return
         history = session.history
         highest = history.first + session.expected - 1
-        match = session.match(_read_message(batch, place))
+        match = session.match(_read_message(batch, block))
         seq = history.first + match.position
         if match.kind is Kind.REPEATED:
-            here = place_of(batch, place)
-            what = f"message {seq} of session {text_of(name)} in line {here.line} is a duplicate of an earlier one"
-            self._double.add(what, here, earlier=Earlier(name, here.line, batch.times[place], batch.texts[place]))
+            place = place_of(batch, block)
+            what = f"message {seq} of session {text_of(name)} in line {place.line} is a duplicate of an earlier one"
+            self._duplicates.add(what, place, earlier=Earlier(name, place.line, batch.times[block], batch.texts[block]))
         elif match.kind in (Kind.RECORDED, Kind.SWAPPED):
             if match.kind is Kind.SWAPPED:
-                here = place_of(batch, place)
-                what = f"session {text_of(name)}: line {here.line} has message {seq} after {highest}"
-                self.swaps.add(what, here, earlier=Earlier(name, here.line))
-            self._check_content(history, match.position, batch, place)
-            self._check_time(history, match.position, batch, place)
+                place = place_of(batch, block)
+                what = f"session {text_of(name)}: line {place.line} has message {seq} after message {highest}"
+                self.swaps.add(what, place, earlier=Earlier(name, place.line))
+            self._check_content(history, match.position, batch, block)
+            self._check_time(history, match.position, batch, block)
         else:
-            self._note_unrecorded(session, match, batch, place)
+            self._note_unrecorded(session, match, batch, block)
 
-    def _note_unrecorded(self, session: SessionMatcher, match: Match, batch: BlockBatch, place: int) -> None:
+    def _note_unrecorded(self, session: SessionMatcher, match: Match, batch: BlockBatch, block: int) -> None:
+        """Count a block that is not a recorded message as invented or as not covered."""
         history = session.history
         key = (history.name, match.position)
         if match.position >= 0 and key not in self._substitutes:
             self._substitutes[key] = _Substitute(
-                match.kind, session.blocks, place_of(batch, place), _read_message(batch, place)
+                match.kind, session.blocks, place_of(batch, block), _read_message(batch, block)
             )
         if match.kind is Kind.UNKNOWN and session.is_whole:
-            self._add_invention(history, match.position, place_of(batch, place))
+            self._add_invention(history, match.position, place_of(batch, block))
         else:
             self._uncovered[history.name] += 1
 
-    def _check_content(self, history: SessionHistory, index: int, batch: BlockBatch, place: int) -> None:
+    def _check_content(self, history: SessionHistory, index: int, batch: BlockBatch, block: int) -> None:
         """Check that a recorded message may be in the file: not refused, with the acknowledged text, through its node."""
         is_refused = index in history.failed
         if versions := history.versions.get(index):
-            held = _read_message(batch, place)
-            lost = next((version.sent for version in versions if version.acked and version.sent.text != held.text), None)
+            found = _read_message(batch, block)
+            lost = next((version.sent for version in versions if version.acked and version.sent.text != found.text), None)
             if lost is not None:
-                self._add_loss(history, index, lost, _Substitute(Kind.UNKNOWN, 0, place_of(batch, place), held))
+                self._add_loss(history, index, lost, _Substitute(Kind.UNKNOWN, 0, place_of(batch, block), found))
                 return
-            is_refused = any(version.sent == held and version.failed and not version.acked for version in versions)
-        node = int(batch.nodes[place])
+            is_refused = any(version.sent == found and version.failed and not version.acked for version in versions)
+        node = int(batch.nodes[block])
         if is_refused:
-            here = place_of(batch, place)
-            self._invented.add(f"line {here.line} contains a message that was rejected for good", here)
+            place = place_of(batch, block)
+            self._inventions.add(f"line {place.line} contains a message that was permanently rejected", place)
         elif node == history.nodes[index] or node in history.nodes_of(index):
             return
         elif history.proofs[index] == Proof.EVERY_TRY:
-            here = place_of(batch, place)
+            place = place_of(batch, block)
             nodes = names([str(node) for node in sorted(history.nodes_of(index))])
-            what = f"line {here.line} names node {node}, but its client sent the message only to node {nodes}"
-            self._invented.add(what, here, *self._find_invoke(history, index))
+            what = f"line {place.line} names node {node}, but its client sent the message only to node {nodes}"
+            self._inventions.add(what, place, *self._find_invoke(history, index))
         else:
-            self._unrouted += 1
+            self._unknown_node += 1
 
-    def _check_time(self, history: SessionHistory, index: int, batch: BlockBatch, place: int) -> None:
-        """Promise 5, checked in file order: no message may have been acknowledged before one above it was sent."""
+    def _check_time(self, history: SessionHistory, index: int, batch: BlockBatch, block: int) -> None:
+        """Check `real-time`: a message must not be acknowledged before one that precedes it in the file was sent."""
         clock = history.clocks[index]
         if clock == NO_CLOCK:
             self._untimed += 1
             return
         latest = self._latest.get(clock)
         if latest is not None and history.acked[index] < latest.invoked:
-            below = place_of(batch, place)
-            above = place_of(latest.batch, latest.place)
+            below = place_of(batch, block)
+            above = place_of(latest.batch, latest.block)
             early = latest.invoked - history.acked[index]
             what = f"line {below.line} was acknowledged {early:,} µs before line {above.line} was sent, but comes after it"
-            self._late.add(what, above, below)
+            self._real_time_violations.add(what, above, below)
         if latest is None or history.invoked[index] > latest.invoked:
-            self._latest[clock] = _Latest(history.invoked[index], batch, place)
+            self._latest[clock] = _LatestSent(history.invoked[index], batch, block)
 
-    def _add_invention(self, history: SessionHistory, due: int, here: Place) -> None:
-        what = f"no client sent the message in line {here.line}"
+    def _add_invention(self, history: SessionHistory, due: int, place: Place) -> None:
+        what = f"no client sent the message in line {place.line}"
         if due >= 0:
             what += f"; the next message of session {text_of(history.name)} is number {history.first + due}"
-        self._invented.add(what, here, *self._find_invoke(history, due))
+        self._inventions.add(what, place, *self._find_invoke(history, due))
 
     def _find_invoke(self, history: SessionHistory, index: int) -> tuple[Place, ...]:
-        if self._invented.count or index < 0:  # only the first violation is shown
+        """Return the line of the history that records the sending of a message, if it will be shown."""
+        if self._inventions.count or index < 0:  # only the first violation is shown
             return ()
         return self._histories.lines_about(history.name, history.first + index, history.sent(index))[:1]
 
@@ -205,30 +213,35 @@ class HistoryJudge:
         sessions = plural(len(self._sessions), "session")
         coverage = Coverage(recorded, self._blocks, "message")
         needs = describe_missing_histories(self._uncovered)
-        needs_more = needs if self._uncovered or not self._blocks else _ALL_LINES
-        routed = Coverage(recorded - self._unrouted, self._blocks, "message")
-        timed = Coverage(recorded - self._untimed, self._blocks, "message")
-        compared = f"{plural(acked, 'acknowledgement')} compared with messages sent later"
-        real_time = Judged("real-time", compared, self._late, timed, needs_more)
-        if not _have_common_clock(histories):
-            real_time = Judged(
-                "real-time", "each client has its own clock", self._late, Coverage(0, self._blocks, "message"), _CLOCK
-            )
-        matching = f"{plural(recorded, 'block')} match what {sessions} sent"
+        needs_for_details = needs if self._uncovered or not self._blocks else _NEEDS_ALL_LINES
+        if _have_common_clock(histories):
+            real_time_detail = f"{plural(acked, 'acknowledgement')} compared with messages sent later"
+            real_time_coverage = Coverage(recorded - self._untimed, self._blocks, "message")
+            real_time_needs = needs_for_details
+        else:
+            real_time_detail = "each client has its own clock"
+            real_time_coverage = Coverage(0, self._blocks, "message")
+            real_time_needs = _NEEDS_COMMON_CLOCK
+        invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
+        invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         return (
-            Judged("no-loss", f"{plural(acked, 'acknowledged message')} of {sessions}", self._loss, coverage, needs),
-            Judged("no-duplicate", f"{plural(recorded, 'message')} of {sessions}", self._double, coverage, needs),
-            Judged("no-invention", matching, self._invented, routed, needs_more),
-            real_time,
+            Judged("no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs),
+            Judged("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
+            Judged("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
+            Judged("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs),
         )
 
     def _count_late(self) -> int:
         """Count the messages that were acknowledged too late to be in the checked part of the file."""
-        return sum(session.seen[index] == UNSEEN for session in self._sessions.values() for index in session.history.late)
+        count = 0
+        for session in self._sessions.values():
+            count += sum(1 for index in session.history.late if session.seen[index] == UNSEEN)
+        return count
 
     def _find_losses(self, session: SessionMatcher) -> None:
+        """Record each acknowledged message of a session that is not in the file."""
         history = session.history
-        before = self._loss.count
+        losses_before = self._losses.count
         index = -1
         while (index := session.seen.find(UNSEEN, index + 1)) >= 0:
             if not history.proofs[index] or index in history.late:
@@ -237,48 +250,53 @@ class HistoryJudge:
             self._add_loss(history, index, history.acknowledged(index), substitute)
             if substitute is not None and substitute.kind is Kind.UNKNOWN and not session.is_whole:
                 self._add_invention(history, index, substitute.place)
-        if self._loss.count == before and session.blocks < history.highest_acked and not session.is_whole:
+        if self._losses.count == losses_before and session.blocks < history.highest_acked and not session.is_whole:
             what = f"message {history.highest_acked} of session {text_of(history.name)} was acknowledged"
-            self._loss.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
+            self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
 
     def _add_loss(self, history: SessionHistory, index: int, sent: SentMessage, substitute: _Substitute | None) -> None:
-        if self._loss.count:  # only the first violation is shown
-            self._loss.add("")
+        if self._losses.count:  # only the first violation is shown
+            self._losses.add("")
             return
         seq = history.first + index
-        held = substitute.sent if substitute is not None and substitute.kind is Kind.UNKNOWN else None
-        what = f"message {seq} of session {text_of(history.name)}, {_described(sent, held)}, was acknowledged"
+        found = None  # the other message that the file has in its place
+        if substitute is not None and substitute.kind is Kind.UNKNOWN:
+            found = substitute.sent
+        what = f"message {seq} of session {text_of(history.name)}, {_quote_message(sent, found)}, was acknowledged"
         lines = self._histories.lines_about(history.name, seq, sent)
         if substitute is None:
-            self._loss.add(f"{what} but is not in the file", *lines)
+            self._losses.add(f"{what} but is not in the file", *lines)
             return
-        here = substitute.place
-        if held is None:
-            what += f", but line {here.line} has it as number {substitute.number}: an earlier message is missing"
+        place = substitute.place
+        if found is None:
+            what += f", but line {place.line} has it as number {substitute.number}: an earlier message is missing"
         else:
-            what += f", but line {here.line} of the file has {_described(held, sent)} under its number"
-        self._loss.add(what, *lines, here)
+            what += f", but line {place.line} of the file has {_quote_message(found, sent)} in its place"
+        self._losses.add(what, *lines, place)
 
 
-def _read_message(batch: BlockBatch, place: int) -> SentMessage:
+def _read_message(batch: BlockBatch, block: int) -> SentMessage:
     """Return the time and text of a block. A time that no client of the JSON protocol can have sent is -2."""
-    time = batch.times[place]
+    time = batch.times[block]
     is_valid = time.isdigit() and (len(time) == 1 or not time.startswith(b"0"))
-    return SentMessage(int(time) if is_valid else -2, batch.texts[place])
+    return SentMessage(int(time) if is_valid else -2, batch.texts[block])
 
 
 def _have_common_clock(histories: list[SessionHistory]) -> bool:
-    """Whether any two sessions were timed by one clock, so that something can be said about their order."""
+    """Return True if two sessions were timed by the same clock, or if there are fewer than two."""
     used = [history for history in histories if len(history)]
     clocks = [clock for history in used for clock in set(history.clocks) - {NO_CLOCK}]
     return len(used) < 2 or len(set(clocks)) < len(clocks)
 
 
-def _described(sent: SentMessage, other: SentMessage | None) -> str:
-    """A message in short; its time is told where the other one has the same text."""
+def _quote_message(sent: SentMessage, other: SentMessage | None) -> str:
+    """Quote a shortened message. Add its time if the `other` message has the same text."""
     text = text_of(sent.text)
-    shown = f'"{text if len(text) <= SHORT else f"{text[:SHORT]}…"}"'
-    return f"{shown} of time {sent.time}" if other is not None and other.text == sent.text and sent.time >= 0 else shown
+    if len(text) > _MAX_QUOTED_CHARS:
+        text = f"{text[:_MAX_QUOTED_CHARS]}…"
+    if other is not None and other.text == sent.text and sent.time >= 0:
+        return f'"{text}" with time {sent.time}'
+    return f'"{text}"'
 
 
 def _has_leading_zero(times: list[bytes]) -> bool:

@@ -1,7 +1,7 @@
-"""`agreement`: all nodes have the same decided rounds, and the file matches them (promise 4).
+"""`agreement`: all nodes have the same decided rounds, and the file matches them.
 
 Journals are read after the file: everything in the file is decided, so a majority of journals has it by then. A journal that
-differs from the file proves a violation. One that lacks a round proves nothing, unless the journals of all voters are whole.
+differs from the file proves a violation. One that lacks a round proves nothing, unless the journals of all voters are complete.
 """
 
 from __future__ import annotations
@@ -22,23 +22,19 @@ from votesync_cli.verify.findings import Findings, Judged, line_at, names, text_
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.verdict import Coverage, Place
 
-RESTORE = "`votesync up` restores the file from the journals."
+_RESTORE_HINT = "`votesync up` restores the file from the journals."
 _CHUNK = 1024 * 1024
-_ATTEMPTS = 3  # to read a journal whose node deletes old files meanwhile
+_READ_ATTEMPTS = 3  # a running node may delete old files while its journal is read
 
 
 @dataclass(frozen=True, slots=True)
 class FileFacts:
-    """What else is known about the file.
+    """What is known about the file from other evidence than the journals."""
 
-    `checked`: how many of its bytes are judged. `owners`: the nodes whose copy it is; only they know how much of it is
-    fsynced. `is_final`: nothing was being written, so it should have every decided round. `written`: it once had so many bytes.
-    """
-
-    checked: int
-    owners: Sequence[int] = ()
-    is_final: bool = True
-    written: int = 0
+    checked: int  # how many of its bytes are checked
+    owners: Sequence[int] = ()  # if it is a copy, its nodes: only they know how much of it is fsynced
+    is_final: bool = True  # nothing was being written, so it should have every decided round
+    written: int = 0  # a size that it is known to have had
 
 
 class JournalJudge:
@@ -48,11 +44,11 @@ class JournalJudge:
         self._file = file
         self._facts = facts
         self._findings = Findings()
-        self._all = [self._read(directory) for directory in directories]
-        self._journals = [journal for journal in self._all if journal.node >= 0]
+        self._all_journals = [self._read(directory) for directory in directories]
+        self._journals = [journal for journal in self._all_journals if journal.node >= 0]
 
     def _read(self, directory: Path) -> NodeJournal:
-        for _ in range(_ATTEMPTS):
+        for _ in range(_READ_ATTEMPTS):
             journal = NodeJournal(self._file.fileno(), directory)
             try:
                 journal.read()
@@ -65,95 +61,107 @@ class JournalJudge:
 
     def judge(self) -> Judged:
         """Return the result of `agreement`."""
-        detail, coverage, needs = self._compare() if self._journals else ("", Coverage(0, len(self._all), "journal"), "")
-        incomplete = [journal for journal in self._all if journal.gap or journal.damage]
+        if self._journals:
+            detail, coverage, needs = self._compare()
+        else:
+            detail = ""
+            coverage = Coverage(0, len(self._all_journals), "journal")
+            needs = ""
+        incomplete = [journal for journal in self._all_journals if journal.gap or journal.damage]
         if incomplete:
             first = incomplete[0]
-            needs = f"the whole journal of {first.owner} ({first.damage or first.gap}). {_advise(incomplete)}"
-            coverage = Coverage(len(self._all) - len(incomplete), len(self._all), "journal")
-        damaged = [journal for journal in self._all if journal.damage]
-        culprit = ""
-        if damaged and not self._findings.count:
-            culprit = f"the journal{'s' if len(damaged) > 1 else ''} of {names([journal.owner for journal in damaged], 9)}"
-        for journal in damaged:
-            self._findings.add(f"the journal of {journal.owner} is damaged: {journal.damage}", hint=_advise(damaged))
+            needs = f"the complete journal of {first.owner} ({first.damage or first.gap}). {_repair_hint(incomplete)}"
+            coverage = Coverage(len(self._all_journals) - len(incomplete), len(self._all_journals), "journal")
+        damaged = [journal for journal in self._all_journals if journal.damage]
+        damaged_evidence = ""
         if damaged:
-            detail = f"damaged: {names([journal.owner for journal in damaged], 9)}; {detail}".removesuffix("; ")
-        return Judged("agreement", detail, self._findings, coverage, needs, culprit)
+            owners = names([journal.owner for journal in damaged], 9)
+            detail = f"damaged: {owners}; {detail}".removesuffix("; ")
+            if not self._findings.count:  # the file itself is correct
+                noun = "journal" if len(damaged) == 1 else "journals"
+                damaged_evidence = f"the {noun} of {owners}"
+        for journal in damaged:
+            self._findings.add(f"the journal of {journal.owner} is damaged: {journal.damage}", hint=_repair_hint(damaged))
+        return Judged("agreement", detail, self._findings, coverage, needs, damaged_evidence)
 
     def _compare(self) -> tuple[str, Coverage, str]:
-        """Compare the readable journals. Return what was looked at, how much that covers, and what is missing."""
+        """Compare the readable journals. Return what was checked, how much that covers, and what is missing."""
         journals = self._journals
         checked = self._facts.checked
-        top = max(journals, key=lambda journal: journal.decided)
-        self._compare_nodes(journals, top)
+        most_decided = max(journals, key=lambda journal: journal.decided)
+        self._compare_nodes(journals, most_decided)
         self._compare_checkpoints(journals)
-        if top.base is not None:
-            self._compare_hashes(top.node, top.base, checked)
-        self._compare_decided(top)
-        last, decided_end = self._follow_majority(top)
+        if most_decided.base is not None:
+            self._compare_hashes(most_decided.node, most_decided.base, checked)
+        self._compare_decided(most_decided)
+        last, decided_end = self._follow_majority(most_decided)
         size = os.fstat(self._file.fileno()).st_size
         self._compare_size(size, decided_end)
         detail = f"{plural(len(journals), 'journal')}, decided up to round {last:,} (byte {decided_end:,})"
-        if top.base is not None:
-            detail += f"; up to round {top.first:,} by the hashes of a checkpoint"
+        if most_decided.base is not None:
+            detail += f"; rounds up to {most_decided.first:,} checked against checkpoint hashes"
         if checked > decided_end:
-            return detail, Coverage(decided_end, checked, "byte"), "the whole journals of all nodes"
+            return detail, Coverage(decided_end, checked, "byte"), "the complete journals of all nodes"
         if self._facts.is_final and size == checked < decided_end:
-            needs = "the decided rounds at the end of the file, which the nodes write when they run (`votesync up`)"
+            needs = "the last decided rounds, which are not in the file yet (run `votesync up` to write them)"
             return detail, Coverage(checked, decided_end, "byte"), needs
-        voters = self._voters(max(journals, key=len), last)
+        voters = self._find_voters(max(journals, key=len), last)
         absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
         return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {names(absent)}"
 
-    def _compare_nodes(self, journals: Sequence[NodeJournal], top: NodeJournal) -> None:
+    def _compare_nodes(self, journals: Sequence[NodeJournal], most_decided: NodeJournal) -> None:
+        """Check that each journal has the same decided rounds as the one that has decided most."""
         for journal in journals:
-            common = range(max(journal.first, top.first), journal.decided + 1)
-            if common and journal.digest(common[-1]) != top.digest(common[-1]):  # a digest covers all rounds before it
-                index = next(i for i in common if journal.digest(i) != top.digest(i))
-                self._findings.add(f"nodes {top.node} and {journal.node} decided different contents for round {index}")
+            common = range(max(journal.first, most_decided.first), journal.decided + 1)
+            if common and journal.digest(common[-1]) != most_decided.digest(common[-1]):  # a digest covers all rounds before it
+                index = next(i for i in common if journal.digest(i) != most_decided.digest(i))
+                self._findings.add(f"nodes {most_decided.node} and {journal.node} decided different contents for round {index}")
 
     def _compare_checkpoints(self, journals: Sequence[NodeJournal]) -> None:
-        """Those of one round are the same bytes, unless the nodes were told to make them at different distances."""
-        makers: dict[tuple[int, ...], tuple[int, bytes]] = {}
+        """Check that checkpoints of the same round are identical, unless the nodes use different checkpoint intervals."""
+        first_seen: dict[tuple[int, ...], tuple[int, bytes]] = {}
         for journal in journals:
             for file in journal.checkpoints:
-                rounds = tuple(stretch.last for stretch in file.checkpoint.stretches())
-                node, seal = makers.setdefault(rounds, (journal.node, file.seal))
+                rounds = tuple(span.last for span in file.checkpoint.stretches())
+                node, seal = first_seen.setdefault(rounds, (journal.node, file.seal))
                 if seal != file.seal:
                     self._findings.add(
                         f"nodes {node} and {journal.node} have different checkpoints of round {file.round.index}"
                     )
 
     def _compare_hashes(self, node: int, base: Checkpoint, size: int) -> None:
+        """Compare the first `size` bytes of the file with the hashes in the checkpoint of a compacted journal."""
         self._file.seek(0)
-        for stretch in base.stretches():
+        for span in base.stretches():
             content = hashlib.sha256()
-            for offset in range(stretch.start, stretch.end, _CHUNK):
-                content.update(self._file.read(min(_CHUNK, stretch.end - offset)))
-            if stretch.end <= size and content.digest() != stretch.sha256:
-                what = f"bytes {stretch.start:,} to {stretch.end:,} do not match their hash in the checkpoint of node {node}"
-                self._findings.add(f"{what}; compare them with another copy", line_at(self._file, stretch.start))
+            for offset in range(span.start, span.end, _CHUNK):
+                content.update(self._file.read(min(_CHUNK, span.end - offset)))
+            if span.end <= size and content.digest() != span.sha256:
+                what = f"bytes {span.start:,} to {span.end:,} do not match their hash in the checkpoint of node {node}"
+                self._findings.add(f"{what}; compare them with another copy", line_at(self._file, span.start))
                 return
 
-    def _compare_decided(self, top: NodeJournal) -> None:
+    def _compare_decided(self, most_decided: NodeJournal) -> None:
         """Compare the file with the rounds that a journal marks as decided."""
-        for journal in [*[journal for journal in self._journals if journal.first < top.first], top]:
-            wrong = journal.fits.find(0, 0, journal.decided + 1 - journal.first)
-            if wrong >= 0:
-                self._differs(journal, journal.first + wrong)
+        less_compacted = [journal for journal in self._journals if journal.first < most_decided.first]
+        for journal in [*less_compacted, most_decided]:
+            position = journal.fits.find(0, 0, journal.decided + 1 - journal.first)
+            if position >= 0:
+                self._report_difference(journal, journal.first + position)
                 return
 
-    def _follow_majority(self, top: NodeJournal) -> tuple[int, int]:
-        """Compare the file with the later rounds, which are decided if a majority has them (rule 23).
+    def _follow_majority(self, most_decided: NodeJournal) -> tuple[int, int]:
+        """Compare the file with the later rounds, which are decided if a majority has them.
+
+        The decided index in a journal is only a hint, and may lag behind (invariant 23).
 
         Return the last round that is known to be decided, and where it ends.
         """
-        last = top.decided
-        end = top.end(last)
+        last = most_decided.decided
+        end = most_decided.end(last)
         while holders := self._find_holders(last + 1):
             holder = holders[0]
-            if len(holders) <= len(self._voters(holder, last + 1)) // 2:
+            if len(holders) <= len(self._find_voters(holder, last + 1)) // 2:
                 break
             last += 1
             end = holder.end(last)
@@ -166,29 +174,32 @@ class JournalJudge:
         groups: dict[bytes, dict[int, NodeJournal]] = {}
         for journal in self._journals:
             has_round = journal.first <= index <= len(journal) and journal.fits[index - journal.first]
-            if has_round and journal.node in self._voters(journal, index):
+            if has_round and journal.node in self._find_voters(journal, index):
                 groups.setdefault(journal.digest(index), {})[journal.node] = journal
         return list(max(groups.values(), key=len, default={}).values())
 
-    def _voters(self, journal: NodeJournal, index: int) -> frozenset[int]:
-        """Return who voted on a round. Without a list or a state file, take the nodes whose journals are here."""
+    def _find_voters(self, journal: NodeJournal, index: int) -> frozenset[int]:
+        """Return the voters of a round, from a list of members, else from the state files, else the nodes with journals."""
+        listed = journal.voters(index)
+        if listed:
+            return listed
         first_members = frozenset[int]().union(*(other.first_members for other in self._journals))
-        return journal.voters(index) or first_members or frozenset(other.node for other in self._journals if len(other))
+        return first_members or frozenset(other.node for other in self._journals if len(other))
 
     def _check_undecided(self, index: int, offset: int) -> None:
-        """The file goes on at `offset`, but no majority has its round. That is a violation if no voter can have lost it."""
+        """Check the bytes from `offset` on, whose round no majority has. That is a violation if no voter can have lost it."""
         longest = max(self._journals, key=len)
-        voters = self._voters(longest, len(longest))
+        voters = self._find_voters(longest, len(longest))
         whole = {journal.node for journal in self._journals if journal.is_whole}
-        is_known = longest.voters(len(longest)) or longest.first_members
-        if not is_known:
+        are_voters_known = longest.voters(len(longest)) or longest.first_members
+        if not are_voters_known:
             return
         if not voters <= whole:
             self._check_against_majority(index, voters)
             return
         matching = {journal.node for journal in self._journals if _has_bytes_after(journal, offset)}
-        forgetful = {journal.node for journal in self._journals if not journal.has_all_votes}
-        if matching and len((matching | forgetful) & voters) > len(voters) // 2:
+        may_lack_votes = {journal.node for journal in self._journals if not journal.has_all_votes}
+        if matching and len((matching | may_lack_votes) & voters) > len(voters) // 2:
             return
         later = bisect_right(longest.ends, offset)
         if later == len(longest.ends):
@@ -199,10 +210,10 @@ class JournalJudge:
             holders = f"{len(matching & voters)} of {plural(len(voters), 'journal')}"
             self._findings.add(f"line {place.line} was never decided: only {holders} have round {index}", place)
         else:
-            self._differs(longest, longest.first + later)
+            self._report_difference(longest, longest.first + later)
 
     def _check_against_majority(self, index: int, voters: frozenset[int]) -> None:
-        """Report a round that a majority of whole journals have in another version than the file, whatever the others have."""
+        """Report a round if a majority of complete journals agree on it and differ from the file."""
         versions: dict[bytes, dict[int, NodeJournal]] = {}
         for journal in self._journals:
             is_reliable = journal.is_whole and journal.has_all_votes and journal.node in voters
@@ -210,7 +221,7 @@ class JournalJudge:
                 versions.setdefault(journal.digest(index), {})[journal.node] = journal
         holders = list(max(versions.values(), key=len, default={}).values())
         if len(holders) > len(voters) // 2:
-            self._differs(holders[0], index)
+            self._report_difference(holders[0], index)
 
     def _compare_size(self, size: int, decided_end: int) -> None:
         """Check that the file still has what is known to have been in it."""
@@ -221,9 +232,9 @@ class JournalJudge:
         if synced is not None and size < synced.end(synced.synced):
             self._findings.add(f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}")
         elif size < written:
-            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=RESTORE)
+            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=_RESTORE_HINT)
 
-    def _differs(self, journal: NodeJournal, index: int) -> None:
+    def _report_difference(self, journal: NodeJournal, index: int) -> None:
         offset, expected = journal.unlike(index)
         place = line_at(self._file, offset)
         what = f"line {place.line} is not what was decided: round {index} in the journal of node {journal.node} differs"
@@ -231,23 +242,23 @@ class JournalJudge:
 
 
 def _has_bytes_after(journal: NodeJournal, offset: int) -> bool:
-    """Whether the first round of a journal that ends after `offset` is what the file has there."""
+    """Return True if the journal's first round that ends after `offset` matches the file."""
     position = bisect_right(journal.ends, offset)
     return position < len(journal.ends) and bool(journal.fits[position])
 
 
-def _advise(journals: Sequence[NodeJournal]) -> str:
-    """Say how to get whole journals again."""
+def _repair_hint(journals: Sequence[NodeJournal]) -> str:
+    """Return a hint on how to repair these journals."""
     ids = [str(journal.node) if journal.node >= 0 else "NODE" for journal in journals]
     commands = ", then ".join(f"`votesync replace {node}`" for node in ids)
-    return f"A running node repairs its journal from the others (`votesync up`). If the damage stays, run {commands}."
+    return f"A running node repairs its journal from the others (`votesync up`). If the damage remains, run {commands}."
 
 
-def journal_dirs(place: Path) -> list[Path]:
-    """The data directories under `place` (or `place` itself) that hold a journal.
+def journal_dirs(directory: Path) -> list[Path]:
+    """Return `directory` if it has a journal, and otherwise its subdirectories that have one.
 
     Raises: OSError.
     """
-    if (place / JOURNAL_DIR).is_dir():
-        return [place]
-    return sorted(child for child in place.iterdir() if (child / JOURNAL_DIR).is_dir())
+    if (directory / JOURNAL_DIR).is_dir():
+        return [directory]
+    return sorted(child for child in directory.iterdir() if (child / JOURNAL_DIR).is_dir())

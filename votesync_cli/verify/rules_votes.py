@@ -1,4 +1,4 @@
-"""The rules that need the vote logs: `majority` here, and `one-writer` in `writers`."""
+"""The rules that need the vote logs: `majority` here, and `one-writer` in `rules_writers`."""
 
 from __future__ import annotations
 
@@ -19,99 +19,100 @@ _MAX_EMPTY_ROUNDS = 16  # rounds without events between two others: a leader beg
 
 
 class VotesJudge:
-    """`majority`: each round of the file is a round that a majority of those voted for that were members then.
+    """`majority`: a majority of the members at the time voted for each round of the file.
 
     A round of the file is identified by the ballot with the same offset and size. Votes for it are: the leader's own ballot;
     `vote` lines of others for its digest, or for a later round that includes it; and the votes that the leader counted in
-    `decided` (rules 4, 16, 18). If the ballot is in no log, the votes for the next round number count.
+    `decided`. Votes count once per member and for one digest, and the majority is that of all members (invariants 4, 16, 18).
+    If no log has the ballot, the votes for the next round number count.
 
     Only a `decided` line proves a violation: it names another size, another content, or too few votes. A round with too few
     votes in the logs and no such line is not covered.
     """
 
-    def __init__(self, book: VoteBook) -> None:
-        self._book = book
+    def __init__(self, evidence: VoteBook) -> None:
+        self._evidence = evidence
         self._lines = array("Q", [1])  # where each round starts, and where the next one would
         self._starts = array("Q", [0])
         self._round = 0  # the number of the latest round that could be identified
         self._findings = Findings()
-        self._proven = 0
-        self._sizes: set[int] = set()  # how many members voted on rounds of the file
-        self._uncovered = array("Q")  # lines
+        self._proven_rounds = 0
+        self._voter_counts: set[int] = set()  # how many members voted on rounds of the file
+        self._uncovered_lines = array("Q")  # the first line of each round that the logs do not cover
 
     def feed(self, batch: BlockBatch) -> None:
         """Check each round that ends here."""
         for line, end in batch.round_ends():
             first = self._lines[-1]
-            if fault := self._judge(first, self._starts[-1], end):
+            if violation := self._check_round(first, self._starts[-1], end):
                 lines = f"lines {first} to {line}"
-                self._findings.add(f"the round of {lines} {fault}", Place(first, f"({lines})"))
+                self._findings.add(f"the round in {lines} {violation}", Place(first, f"({lines})"))
             self._lines.append(line + 1)
             self._starts.append(end)
 
-    def _judge(self, first: int, start: int, end: int) -> str:
-        """Count the round of these bytes, from line `first` on, as proven or not covered; or return what is wrong with it."""
-        ballots = self._book.at_offset.get(start, ())
+    def _check_round(self, first: int, start: int, end: int) -> str:
+        """Check the round of bytes `start` to `end`, from line `first`. Return its violation, or count it and return ""."""
+        ballots = self._evidence.at_offset.get(start, ())
         for ballot in ballots:
-            if self._is_decided(ballot) and (fault := self._find_fault(ballot, end - start)):
-                return fault
-        fitting = [ballot for ballot in ballots if ballot.size == end - start]
-        if fitting:  # a new leader proposes the messages again that were cut off
-            self._round = max(fitting, key=self._is_decided).round
-            is_proven = any(map(self._has_majority, fitting))
+            if self._is_decided(ballot) and (violation := self._describe_violation(ballot, end - start)):
+                return violation
+        same_size = [ballot for ballot in ballots if ballot.size == end - start]
+        if same_size:  # there may be several: a new leader proposes discarded messages again
+            self._round = max(same_size, key=self._is_decided).round
+            is_proven = any(map(self._has_majority, same_size))
         else:
             is_proven = not ballots and self._find_round_without_ballot()
         if is_proven:
-            self._proven += 1
+            self._proven_rounds += 1
         else:
-            self._uncovered.append(first)
+            self._uncovered_lines.append(first)
         return ""
 
     def _is_decided(self, ballot: LoggedBallot) -> bool:
-        return ballot.digest in self._book.decided.get(ballot.round, ())
+        return ballot.digest in self._evidence.decided.get(ballot.round, ())
 
-    def _find_fault(self, ballot: LoggedBallot, size: int) -> str:
+    def _describe_violation(self, ballot: LoggedBallot, size: int) -> str:
         """Return what is wrong with a decided ballot at the offset of a round of `size` bytes, if anything."""
         if ballot.size != size:
             return f"has {size:,} bytes, but the one voted on at this offset has {ballot.size:,}"
-        if len(self._book.decided[ballot.round]) > 1:
+        if len(self._evidence.decided[ballot.round]) > 1:
             return f"is round {ballot.round}, which was decided with two different contents"
         if self._has_majority(ballot):
             return ""
-        yes = nodes_of(self._votes(ballot))
-        members = self._fewest_members(ballot)
-        if len(yes) > members // 2:
+        supporters = nodes_of(self._collect_votes(ballot))
+        members = self._min_voter_count(ballot)
+        if len(supporters) > members // 2:
             return ""
-        supporters = names([str(node) for node in yes], 9)
-        return f"is round {ballot.round}, which got only {len(yes)} of {members} votes (nodes: {supporters})"
+        node_names = names([str(node) for node in supporters], 9)
+        return f"is round {ballot.round}, which got only {len(supporters)} of {members} votes (nodes: {node_names})"
 
     def _has_majority(self, ballot: LoggedBallot) -> bool:
-        voters = self._book.voters_at(ballot.round)
+        voters = self._evidence.voters_at(ballot.round)
         if voters is None:
             return False
-        self._sizes.add(voters.size)
-        return (self._votes(ballot) & voters.nodes).bit_count() >= voters.majority
+        self._voter_counts.add(voters.size)
+        return (self._collect_votes(ballot) & voters.nodes).bit_count() >= voters.majority
 
-    def _votes(self, ballot: LoggedBallot) -> int:
-        """Return the nodes that voted for a ballot, as bits."""
-        book = self._book
-        yes = book.votes.get((ballot.round, ballot.digest), 0)
-        for vote in book.ranged.get(ballot.round, ()):
-            rivals = (other for other in book.ballots[ballot.round] if ballot.term < other.term <= vote.term)
+    def _collect_votes(self, ballot: LoggedBallot) -> int:
+        """Return the nodes that voted for a ballot, as a bit set."""
+        evidence = self._evidence
+        supporters = evidence.votes.get((ballot.round, ballot.digest), 0)
+        for vote in evidence.ranged.get(ballot.round, ()):
+            rivals = (other for other in evidence.ballots[ballot.round] if ballot.term < other.term <= vote.term)
             if vote.term >= ballot.term and not any(rivals):
-                yes |= 1 << vote.node
-        return yes
+                supporters |= 1 << vote.node
+        return supporters
 
-    def _fewest_members(self, ballot: LoggedBallot) -> int:
-        """Return how many nodes could vote on a round at least, whichever `members` lines are missing.
+    def _min_voter_count(self, ballot: LoggedBallot) -> int:
+        """Return a lower bound on the number of voters of a round that holds even if `members` lines are missing.
 
         A change of members is a round of its own and removes at most one voter. So only the rounds that are not known as
         something else can have lowered the number: those without a decided ballot, except the first one of each term.
         """
         # A list that another leader proposed may have been cut off the log.
-        lists = self._book.member_lists
+        lists = self._evidence.member_lists
         since = max((index for index in lists if index <= ballot.round and lists[index].term == ballot.term), default=0)
-        known = lists[since] if since else Voters(self._book.first_size)
+        known = lists[since] if since else Voters(self._evidence.first_size)
         rounds, terms = self._decided_rounds_and_terms
         with_messages = bisect_right(rounds, ballot.round) - bisect_right(rounds, since)
         elections = bisect_right(terms, ballot.term) - bisect_right(terms, known.term)
@@ -119,52 +120,59 @@ class VotesJudge:
 
     @cached_property
     def _decided_rounds_and_terms(self) -> tuple[list[int], list[int]]:
-        decided = [ballot for ballots in self._book.ballots.values() for ballot in ballots if self._is_decided(ballot)]
+        decided: list[LoggedBallot] = []
+        for ballots in self._evidence.ballots.values():
+            decided.extend(filter(self._is_decided, ballots))
         return sorted({ballot.round for ballot in decided}), sorted({ballot.term for ballot in decided})
 
     def _find_round_without_ballot(self) -> bool:
         """Go to the next round that a majority voted for, if no log has its ballot. Return whether there is one."""
         for index in range(self._round + 1, self._round + _MAX_EMPTY_ROUNDS):
-            voters = self._book.voters_at(index)
-            if voters is None or index in self._book.ballots:
+            voters = self._evidence.voters_at(index)
+            if voters is None or index in self._evidence.ballots:
                 return False
             if self._vote_counts[index] >= voters.majority:
                 self._round = index
-                self._sizes.add(voters.size)
+                self._voter_counts.add(voters.size)
                 return True
         return False
 
     @cached_property
     def _vote_counts(self) -> Mapping[int, int]:
-        return self._book.count_votes()
+        return self._evidence.count_votes()
 
     def votes_for(self, line: int) -> Sequence[Mapping[str, Any]]:
         """Return what the logs say about the round that holds `line`."""
         if not line:
             return []
-        ballots = self._book.at_offset.get(self._starts[bisect_right(self._lines, line) - 1], ())
-        return [event for index in dict.fromkeys(ballot.round for ballot in ballots) for event in self._book.about(index)]
+        start = self._starts[bisect_right(self._lines, line) - 1]
+        ballots = self._evidence.at_offset.get(start, ())
+        events: list[Mapping[str, Any]] = []
+        for index in dict.fromkeys(ballot.round for ballot in ballots):
+            events.extend(self._evidence.about(index))
+        return events
 
     def finish(self) -> tuple[Judged, ...]:
         """Return the results of both rules."""
-        coverage = Coverage(self._proven, len(self._starts) - 1, "round")
+        coverage = Coverage(self._proven_rounds, len(self._starts) - 1, "round")
         majority = Judged("majority", self._describe(), self._findings, coverage, self._describe_missing())
-        return majority, judge_writers(self._book, self._starts)
+        return majority, judge_writers(self._evidence, self._starts)
 
     def _describe(self) -> str:
-        if not self._sizes:
+        if not self._voter_counts:
             return ""
-        smallest = min(self._sizes)
-        largest = max(self._sizes)
+        smallest = min(self._voter_counts)
+        largest = max(self._voter_counts)
         if smallest == largest:
-            return f"{plural(self._proven, 'round')} with at least {largest // 2 + 1} of {largest} votes"
-        return f"{plural(self._proven, 'round')} with the votes of a majority of {smallest} to {largest} nodes"
+            return f"{plural(self._proven_rounds, 'round')} with at least {largest // 2 + 1} of {largest} votes"
+        return f"{plural(self._proven_rounds, 'round')} with a majority of votes, in a cluster of {smallest} to {largest} nodes"
 
     def _describe_missing(self) -> str:
-        if not self._uncovered:
-            return "a round"
-        if not self._book.member_lists:
+        if not self._uncovered_lines:
+            return "at least one round"
+        if not self._evidence.member_lists:
             return "logs with the nodes' `start` events"
-        lines = names([str(line) for line in self._uncovered])
-        where = f"the rounds at lines {lines}" if len(self._uncovered) > 1 else f"the round at line {lines}"
-        return f"the complete logs of all nodes (for {where})"
+        lines = names([str(line) for line in self._uncovered_lines])
+        if len(self._uncovered_lines) == 1:
+            return f"the complete logs of all nodes (for the round at line {lines})"
+        return f"the complete logs of all nodes (for the rounds at lines {lines})"

@@ -1,4 +1,4 @@
-"""Puts a verdict into words. Whatever shows a verdict quotes this module, so that nothing claims more than was checked.
+"""Summarizes a report in one sentence. Every display uses it, so that none claims more than was checked.
 
 It works on the rows of `verify --json`, because recorded runs and the live page have only those. Rows that earlier
 versions stored lack some fields.
@@ -14,7 +14,7 @@ from votesync_cli.result import plural
 
 Row = Mapping[str, Any]
 
-MAX_NAMED_RULES = 3  # more rules without any evidence are only counted
+MAX_NAMED_RULES = 3  # if more rules have no evidence, they are counted instead of named
 
 
 class Summary(NamedTuple):
@@ -41,10 +41,10 @@ def describe(rows: Sequence[Row], file: str) -> str:
     counts = f"{plural(total.get('blocks', 0), 'block')} in {plural(total.get('rounds', 0), 'round')}"
     if failed:
         return f"{_describe_failure(failed, file)} ({counts})."
-    extra = total.get("unchecked_bytes", 0)
-    if extra:
+    unchecked_bytes = total.get("unchecked_bytes", 0)
+    if unchecked_bytes:
         start = f"The first {total['size']:,} bytes of {file} pass {_describe_passed(rules)} ({counts})"
-        return f"{start}; the evidence does not cover the {plural(extra, 'byte')} after them."
+        return f"{start}; the evidence does not cover the {plural(unchecked_bytes, 'byte')} after them."
     if total.get("size") == 0:
         return f"{file} is empty, so there is nothing to check."
     return f"{file} passes {_describe_passed(rules)} ({counts})."
@@ -54,7 +54,7 @@ def _describe_failure(failed: Sequence[Row], file: str) -> str:
     names = ", ".join(row["rule"] for row in failed)
     if all(row.get("damaged") for row in failed):
         damaged = " and ".join(row["damaged"] for row in failed)
-        return f"Damage in {damaged} violates {names}; no fault was found in {file}"
+        return f"Damage in {damaged} violates {names}; nothing is wrong with {file} itself"
     return f"{file} violates {names}"
 
 
@@ -72,7 +72,7 @@ def _describe_passed(rules: Sequence[Row]) -> str:
             case _:
                 without_evidence.append(row["rule"])
     parts = [f"{len(rules) - len(unchecked)} of {plural(len(rules), 'rule')}"]
-    parts += [f"checked for only {coverage}: {', '.join(names)}" for coverage, names in by_coverage.items()]
+    parts += [f"{', '.join(names)} checked for only {coverage}" for coverage, names in by_coverage.items()]
     if len(without_evidence) > MAX_NAMED_RULES:
         parts.append(f"{len(without_evidence)} were not checked")
     elif without_evidence:

@@ -13,7 +13,7 @@ from votesync_cli.result import Part, Quote, Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.summary import Summary, describe, summarize
 
-MAX_REPEATED = 60  # characters of a description of missing evidence that is repeated in several rows
+MAX_REPEATED = 60  # a longer description of missing evidence is printed once, and later rows refer to it
 STRICT = "--strict requires every rule to be fully checked."
 
 
@@ -27,21 +27,23 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A line (from 1; 0: unknown) of `source`, or of the checked file if `source` is empty."""
+    """A quoted line of `source`, or of the checked file if `source` is empty. `line` counts from 1; 0 means unknown."""
 
     line: int
     text: str
     source: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """For `--json`."""
-        place: dict[str, Any] = {"line": self.line, "text": self.text}
-        return place | {"source": self.source} if self.source else place
+        """Return the object for `--json`."""
+        row: dict[str, Any] = {"line": self.line, "text": self.text}
+        if self.source:
+            row["source"] = self.source
+        return row
 
 
 @dataclass(frozen=True, slots=True)
 class Counterexample:
-    """One violation: what is wrong in a sentence, the blocks that show it, the votes behind them, and what to do."""
+    """One violation: a sentence about it, the lines that show it, the related vote-log events, and a hint."""
 
     what: str
     places: tuple[Place, ...] = ()
@@ -50,24 +52,32 @@ class Counterexample:
 
     @property
     def quote(self) -> Quote:
-        """The lines that show it: of the file with their numbers, then of the vote logs."""
-        lines = [
-            (f"{place.source} {number or ''}".strip(), line)
-            for place in self.places
-            for number, line in enumerate(place.text.split("\n"), place.line)
-        ]
-        votes = (json.dumps(dict(vote), ensure_ascii=False, separators=(",", ":")) for vote in self.votes)
-        return Quote((*lines, *(("vote log", vote) for vote in votes)))
+        """The lines that show the violation, with their numbers, followed by the vote-log events."""
+        lines = []
+        for place in self.places:
+            for number, line in enumerate(place.text.split("\n"), place.line):
+                label = f"{place.source} {number or ''}".strip()
+                lines.append((label, line))
+        for vote in self.votes:
+            event = json.dumps(dict(vote), ensure_ascii=False, separators=(",", ":"))
+            lines.append(("vote log", event))
+        return Quote(tuple(lines))
 
     def to_json(self) -> dict[str, Any]:
-        """For `--json`."""
-        row = {"what": self.what, "places": [place.to_json() for place in self.places], "votes": [dict(v) for v in self.votes]}
-        return row | {"hint": self.hint} if self.hint else row
+        """Return the object for `--json`."""
+        row: dict[str, Any] = {
+            "what": self.what,
+            "places": [place.to_json() for place in self.places],
+            "votes": [dict(vote) for vote in self.votes],
+        }
+        if self.hint:
+            row["hint"] = self.hint
+        return row
 
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """The evidence covers `checked` of `total` things for a rule. `unit` names one of them, such as "message"."""
+    """How much of a run the evidence covers for a rule: `checked` of `total` units, such as "message" or "round"."""
 
     checked: int
     total: int
@@ -84,9 +94,9 @@ class Coverage:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Of one rule. `detail` says what was looked at, `needs` what is missing, `violations` how many were found.
+    """The verdict on one rule. `detail` says what was checked, `needs` what is missing, `violations` how many were found.
 
-    `damaged` names the evidence that is at fault, if the rule fails for no fault of the file.
+    `damaged` names the evidence that is at fault, if the rule fails although nothing is wrong with the file.
     """
 
     rule: str
@@ -105,17 +115,20 @@ class Verdict:
 
     @property
     def summary(self) -> str:
-        """The violations, what was looked at, and what is missing."""
-        parts = [
-            plural(self.violations, "violation") if self.violations else "",
-            f"checked for only {self.coverage}" if self.is_partly_checked else "",
-            self.detail,
-            f"needs {self.needs}" if self.needs else "",
-        ]
-        return "; ".join(filter(None, parts))
+        """The `detail` column of the table: the number of violations, what was checked, and what is missing."""
+        parts = []
+        if self.violations:
+            parts.append(plural(self.violations, "violation"))
+        if self.is_partly_checked:
+            parts.append(f"checked for only {self.coverage}")
+        if self.detail:
+            parts.append(self.detail)
+        if self.needs:
+            parts.append(f"needs {self.needs}")
+        return "; ".join(parts)
 
     def to_json(self) -> dict[str, Any]:
-        """For `--json`; empty parts are left out."""
+        """Return the object for `--json`, without empty optional fields."""
         optional = pick(self, "needs", "violations", "damaged")
         optional["counterexample"] = self.counterexample and self.counterexample.to_json()
         optional["coverage"] = self.coverage and pick(self.coverage, "checked", "total", "unit")
@@ -127,7 +140,7 @@ class Verdict:
 class Report:
     """The result of one `verify`; sizes are in bytes, `seconds` is the running time.
 
-    `unchecked_bytes` follow the first `size` bytes of a recorded file, and are newer than its evidence.
+    `unchecked_bytes` counts the bytes after the first `size` of a recorded file, which are newer than its evidence.
     """
 
     file: str
@@ -163,7 +176,7 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        """0: no rule failed; 1: at least one did; 3: there was nothing to check, or not everything if `is_strict`."""
+        """1 if a rule failed; 3 if there was nothing to check, or `is_strict` and not everything was checked; otherwise 0."""
         if self.failed:
             return 1
         if self.is_empty or (self.is_strict and not self.is_fully_checked):
@@ -184,41 +197,46 @@ class Report:
 
     @property
     def page(self) -> tuple[Part, ...]:
-        """A row for each rule, the first counterexample of each that fails, the sentence."""
+        """The text output: a row for each rule, the first counterexample of each failed rule, and the closing sentence."""
         if self.is_empty:
             return (self.sentence,)
         rules = Table(("rule", "verdict", "detail"), tuple(self._rows()))
-        blamed = [verdict for verdict in self.failed if not verdict.damaged]
-        broken = dict.fromkeys(f"Broken promise: {promise_of(verdict.rule)}." for verdict in blamed)
-        strict = [STRICT] if self.exit_code == 3 else []
-        return (rules, *self.counterexamples(), "", *broken, *self.notes, *strict, self.sentence)
+        broken_promises = dict.fromkeys(promise_of(verdict.rule) for verdict in self.failed if not verdict.damaged)
+        parts: list[Part] = [rules, *self.counterexamples(), ""]
+        parts.extend(f"Broken promise: {promise}." for promise in broken_promises)
+        parts.extend(self.notes)
+        if self.exit_code == 3:
+            parts.append(STRICT)
+        parts.append(self.sentence)
+        return tuple(parts)
 
     def _rows(self) -> Iterator[tuple[str, str, str]]:
         """Yield the row of each rule. Missing evidence that several rules need is named once."""
         first_to_need: dict[str, str] = {}
         for verdict in self.verdicts:
-            first = first_to_need.setdefault(verdict.needs, verdict.rule)
-            is_repeated = first != verdict.rule and len(verdict.needs) > MAX_REPEATED
-            shown = replace(verdict, needs=f"the same as {first}") if is_repeated else verdict
-            yield verdict.rule, str(verdict.status), shown.summary
+            first_rule = first_to_need.setdefault(verdict.needs, verdict.rule)
+            summary = verdict.summary
+            if first_rule != verdict.rule and len(verdict.needs) > MAX_REPEATED:
+                summary = replace(verdict, needs=f"the same as {first_rule}").summary
+            yield verdict.rule, str(verdict.status), summary
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[Part]:
-        """The violations and the lines that show them, with an empty line before each rule.
+        """Yield the first violation of each failed rule and the lines that show it, after an empty line.
 
-        `votes`: also the lines of the vote log behind them.
+        With `votes`, include the related events of the vote log.
         """
         for verdict in self.failed:
-            shown = verdict.counterexample
-            if shown is None:
+            counterexample = verdict.counterexample
+            if counterexample is None:
                 continue
             more = f" (the first of {verdict.violations:,})" if verdict.violations > 1 else ""
-            yield f"\n{verdict.rule}: {shown.what}{more}"
-            yield shown.quote if votes else replace(shown, votes=()).quote
-            if shown.hint:
-                yield shown.hint
+            yield f"\n{verdict.rule}: {counterexample.what}{more}"
+            yield counterexample.quote if votes else replace(counterexample, votes=()).quote
+            if counterexample.hint:
+                yield counterexample.hint
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object per rule, then one for the whole."""
+        """Yield one object per rule, then one with the overall verdict."""
         for verdict in self.verdicts:
             yield verdict.to_json()
         yield {

@@ -1,6 +1,6 @@
 """The nodes' vote logs as evidence: who proposed, who voted, who was granted a turn and who wrote (docs/VOTELOG.md).
 
-Any line may be missing or be read twice, so the book holds only what lines say, each fact once. What follows from the order
+Any line may be missing or be read twice, so the index holds only what lines say, each fact once. What follows from the order
 or the absence of lines is left to `log_order`. Memory: one to two kilobytes per round.
 """
 
@@ -26,7 +26,7 @@ _MAX_ROUNDS_IN_BALLOT = 65_536  # a frame has 8 MiB, a round more than 128 bytes
 
 
 class LoggedBallot(NamedTuple):
-    """A leader's proposal: a round of `size` bytes at `offset`; the leader holds it itself."""
+    """A leader's proposal of a round of `size` bytes at `offset`. It also counts as the leader's own vote."""
 
     round: int
     digest: str
@@ -38,14 +38,14 @@ class LoggedBallot(NamedTuple):
 
 
 class Ranged(NamedTuple):
-    """A vote for a later round that includes this one; it has only the later one's digest."""
+    """A vote that covers a round implicitly: it is for a later round of the same ballot, and has only that one's digest."""
 
     node: int
     term: int
 
 
 class Voters(NamedTuple):
-    """The members that vote: their number, and who they are, as bits (-1: not known). Of two lists, the later `term` counts."""
+    """The voting members: their number, and their ids as a bit set (-1: unknown). Of two lists, the later `term` wins."""
 
     size: int
     nodes: int = -1
@@ -58,7 +58,7 @@ class Voters(NamedTuple):
 
 
 class WrittenTurns(NamedTuple):
-    """Neighbouring turns, from `turn` on, that one node wrote at once under one grant: bytes [start, end)."""
+    """Consecutive turns, from `turn` on, that one node wrote at once under one grant: bytes [start, end)."""
 
     node: int
     term: int
@@ -70,9 +70,9 @@ class WrittenTurns(NamedTuple):
 
 
 class Granted(NamedTuple):
-    """A permission: the turns from `turn` on, each three numbers of `turns` (owner, start, end); `more` are not listed.
+    """A logged grant of the turns from `turn` on. `turns` has three numbers for each: owner, start and end.
 
-    `line_id` tells a second grant from a second copy of the same line.
+    `more` counts further turns that are not listed. `line_id` distinguishes a second grant from a line that was read twice.
     """
 
     leader: int
@@ -86,14 +86,14 @@ class VoteBook:
     """What the vote logs say, indexed for the rules."""
 
     def __init__(self) -> None:
-        self.first_size = 0  # the number of first members; 0 where no log says it
-        self.member_lists: dict[int, Voters] = {}  # by the round from which on they vote
-        self._changes: list[int] = []  # these rounds, in order
+        self.first_size = 0  # the initial number of members; 0 if no log has it
+        self.member_lists: dict[int, Voters] = {}  # by the first round that they vote on
+        self._changes: list[int] = []  # the keys of `member_lists`, sorted
         self.ballots: dict[int, list[LoggedBallot]] = {}  # by round
         self.at_offset: dict[int, list[LoggedBallot]] = {}
-        self.votes: dict[tuple[int, str], int] = {}  # nodes as bits
-        self.ranged: dict[int, list[Ranged]] = {}
-        self.decided: dict[int, set[str]] = {}
+        self.votes: dict[tuple[int, str], int] = {}  # by (round, digest): the nodes, as a bit set
+        self.ranged: dict[int, list[Ranged]] = {}  # by round
+        self.decided: dict[int, set[str]] = {}  # by round: the digests
         self.granted: dict[GrantKey, Granted] = {}
         self.leaders: dict[int, int] = {}  # by term
         self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
@@ -107,10 +107,10 @@ class VoteBook:
         if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.position):
             return
         self.events += 1
-        take = getattr(self, f"_on_{event['event']}", None)
-        if take is not None:
+        handler = getattr(self, f"_on_{event['event']}", None)
+        if handler is not None:
             try:
-                take(event)
+                handler(event)
             except (KeyError, TypeError, ValueError, OverflowError, IndexError):
                 self.events -= 1
 
@@ -124,7 +124,7 @@ class VoteBook:
             self.first_size = min(self.first_size or size, size)
 
     def _on_members(self, event: Event) -> None:
-        """A new list of members counts from its own round on."""
+        """Add a list of members, which is in effect from its own round on."""
         index = int(event["round"])
         ids = {int(node) for node in event["voters"]}
         if not ids or not 0 <= min(ids) <= max(ids) < MAX_NODES:
@@ -134,8 +134,15 @@ class VoteBook:
             self.member_lists[index] = voters
 
     def _on_ballot(self, event: Event) -> None:
-        numbers = (int(event[name]) for name in ("term", "node", "offset", "size", "count"))
-        ballot = LoggedBallot(int(event["round"]), str(event["digest"]), *numbers)
+        ballot = LoggedBallot(
+            round=int(event["round"]),
+            digest=str(event["digest"]),
+            term=int(event["term"]),
+            leader=int(event["node"]),
+            offset=int(event["offset"]),
+            size=int(event["size"]),
+            messages=int(event["count"]),
+        )
         self._add_leader(ballot.term, event)
         known = self.ballots.setdefault(ballot.round, [])
         if ballot not in known:
@@ -165,17 +172,20 @@ class VoteBook:
         self.decided.setdefault(index, set()).add(digest)
 
     def _on_grant(self, event: Event) -> None:
-        key = (int(event["term"]), int(event["round"]), int(event["attempt"]))
-        turns = array("q", [int(cell) for owner, _, start, end in event["turns"] for cell in (owner, start, end)])
+        key = _read_grant_key(event)
+        term, index, attempt = key
+        turns = array("q")
+        for owner, _, start, end in event["turns"]:
+            turns.extend((int(owner), int(start), int(end)))
         line_id = hash((event["ts"], event.get("mono"), event.get("line")))
         granted = Granted(event["node"], int(event["turn"]), turns, int(event["more"]), line_id)
-        offset = turns[1]
-        self._add_leader(key[0], event)
+        offset = turns[1]  # where the first turn starts
+        self._add_leader(term, event)
         if self.granted.setdefault(key, granted) != granted:
-            self.order.add_violation(f"attempt {key[2]} of round {key[1]} was granted twice in term {key[0]}", event)
+            self.order.add_violation(f"attempt {attempt} of round {index} was granted twice in term {term}", event)
             return
         # A leader logs `written` only for the rounds that it proposed itself.
-        is_own = any(ballot.term == key[0] for ballot in self.ballots.get(key[1], ()))
+        is_own = any(ballot.term == term for ballot in self.ballots.get(index, ()))
         self.order.on_grant(event, key, offset, expects_written=is_own)
 
     def _on_written(self, event: Event) -> None:
@@ -190,10 +200,11 @@ class VoteBook:
         self.order.on_written(event, inf)
 
     def _on_turn(self, event: Event) -> None:
-        key = (int(event["term"]), int(event["round"]), int(event["attempt"]))
+        key = _read_grant_key(event)
         rows = [(event["node"], *key, int(number), int(start), int(end)) for number, start, end in event["turns"]]
         self._turns.extend(array("q", chain.from_iterable(rows)))
-        self.order.on_turn(event, key, rows[-1][-2])
+        last_turns = WrittenTurns(*rows[-1])
+        self.order.on_turn(event, key, last_turns.start)
 
     def _add_leader(self, term: int, event: Event) -> None:
         leader = self.leaders.setdefault(term, event["node"])
@@ -214,7 +225,8 @@ class VoteBook:
             self._changes = sorted(self.member_lists)
         if not self._changes:
             return None
-        return self.member_lists[self._changes[max(0, bisect_right(self._changes, index) - 1)]]
+        position = max(0, bisect_right(self._changes, index) - 1)
+        return self.member_lists[self._changes[position]]
 
     def count_votes(self) -> Counter[int]:
         """Return for each round the largest number of nodes that voted for the same content."""
@@ -227,6 +239,7 @@ class VoteBook:
 
     def written_turns(self) -> Iterator[WrittenTurns]:
         """Yield what was written, in the order of the logs. A line that was read twice appears twice."""
+        # `zip` over one repeated iterator cuts the flat array into rows.
         columns = [iter(self._turns)] * len(WrittenTurns._fields)
         return map(WrittenTurns._make, zip(*columns, strict=True))
 
@@ -245,13 +258,17 @@ class VoteBook:
             yield {"event": "turn", **turns._asdict()}
 
 
+def _read_grant_key(event: Event) -> GrantKey:
+    return int(event["term"]), int(event["round"]), int(event["attempt"])
+
+
 def nodes_of(bits: int) -> list[int]:
-    """The nodes of a set of bits, ascending."""
+    """Return the node ids in a bit set, in ascending order."""
     return [node for node in range(bits.bit_length()) if bits >> node & 1]
 
 
 def _decode(line: bytes) -> Event | None:
-    """Like `votelog.decode`, but faster. Whatever is not strict JSON is left to that."""
+    """Decode a line as `votelog.decode` does, but faster. Fall back to it for lines that are not strict JSON."""
     try:
         event: Event = msgspec.json.decode(line)
         is_event = event["event"] in votelog.EVENTS and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
@@ -262,7 +279,7 @@ def _decode(line: bytes) -> Event | None:
     return event if is_event else None
 
 
-class _Recreation:
+class _NewestCluster:
     """Collects the events of the newest cluster, if the logs begin with an older one (`up --fresh`).
 
     A node was recreated if it starts with an empty journal after it had rounds. If that is true of only a minority, they
@@ -270,48 +287,52 @@ class _Recreation:
     """
 
     def __init__(self) -> None:
-        self.book = VoteBook()
-        self.had_rounds: dict[int, float] = {}  # by node: the time of the first of its events about a round
-        self.starts: dict[int, list[float]] = {}  # by node: the times at which it was recreated
+        self.evidence = VoteBook()
+        self.first_round_times: dict[int, float] = {}  # by node: the time of the first of its events about a round
+        self.recreated_at: dict[int, list[float]] = {}  # by node: the times at which it was recreated
         self._generation = 0
 
     @property
-    def is_majority(self) -> bool:
+    def is_majority_recreated(self) -> bool:
         """Whether more than half of the nodes were recreated."""
-        return 2 * len(self.starts) > len(self.had_rounds)
+        return 2 * len(self.recreated_at) > len(self.first_round_times)
 
     def on_start(self, event: Event) -> None:
         """Notice whether a node starts as a member of a new cluster."""
         node = event["node"]
         is_empty = event.get("last") == 0 and not event.get("recovering") and not event.get("joins")
-        latest = max([self.had_rounds.get(node, inf), *self.starts.get(node, ())])
+        latest = max([self.first_round_times.get(node, inf), *self.recreated_at.get(node, ())])
         if is_empty and event["ts"] > latest:
-            self.starts.setdefault(node, []).append(event["ts"])
-            if len(self.starts[node]) > self._generation:
+            self.recreated_at.setdefault(node, []).append(event["ts"])
+            if len(self.recreated_at[node]) > self._generation:
                 self._generation += 1
-                self.book = VoteBook()
+                self.evidence = VoteBook()
 
     def add(self, event: Event) -> None:
         """Keep an event if it belongs to the newest cluster."""
-        starts = self.starts.get(event["node"])
-        if starts and len(starts) == self._generation and event["ts"] >= starts[-1]:
-            self.book.add(event)
+        recreated_at = self.recreated_at.get(event["node"])
+        if recreated_at and len(recreated_at) == self._generation and event["ts"] >= recreated_at[-1]:
+            self.evidence.add(event)
 
 
 def load_votes(lines: Iterable[bytes]) -> VoteBook:
     """Read vote logs, whole or in parts, in any order and any number of times.
 
-    What `docker compose logs` puts before a line is skipped, and so is any line that is no event.
+    What `docker compose logs` puts before a line is skipped, and so is any line that is not an event.
     """
-    book = VoteBook()
-    recreation = _Recreation()
-    for event in filter(None, (_decode(line[max(0, line.find(b"{")) :]) for line in lines)):
+    evidence = VoteBook()
+    newest = _NewestCluster()
+    for line in lines:
+        json_start = max(0, line.find(b"{"))
+        event = _decode(line[json_start:])
+        if event is None:
+            continue
         if event["event"] == "start":
             check_format(f"The vote log of node {event['node']}", event.get("version"), votelog.VERSION)
-            recreation.on_start(event)
+            newest.on_start(event)
         elif "round" in event:
-            recreation.had_rounds.setdefault(event["node"], event["ts"])
-        book.add(event)
-        if recreation.starts:
-            recreation.add(event)
-    return recreation.book if recreation.is_majority else book
+            newest.first_round_times.setdefault(event["node"], event["ts"])
+        evidence.add(event)
+        if newest.recreated_at:
+            newest.add(event)
+    return newest.evidence if newest.is_majority_recreated else evidence

@@ -63,7 +63,7 @@ def test_rule_94_a_replaced_node_joins_from_a_checkpoint_and_verify_still_finds_
     cluster.cli("stop", "clients")
     cluster.cli("down")
     for where in [], ["--run", "latest"]:
-        assert "by the hashes of a checkpoint" in cluster.cli("verify", "--json", *where).stdout
+        assert "checked against checkpoint hashes" in cluster.cli("verify", "--json", *where).stdout
     for copy in cluster.directory.glob("shared_data/node_*/output.txt"):
         copy.write_bytes(copy.read_bytes().replace(b"paid 1", b"paid 7"))
     assert "do not match their hash" in cluster.cli("verify", "--json", code=1).stdout

@@ -97,8 +97,8 @@ def test_json_lines(tmp_path):
         (lambda text: text.replace("\n", "\r\n").encode(), "Windows line ends"),
         (lambda text: text.replace("\n", "\r\n").encode("utf-16"), "UTF-16 and Windows line ends"),
         (lambda text: text.encode("utf-8-sig"), "a byte order mark"),
-        (lambda text: re.sub(r" +\n", "\n", text).encode(), "no spaces at the ends of its lines"),
-        (lambda text: text.rstrip("\n").encode(), "no line feed at its end"),
+        (lambda text: re.sub(r" +\n", "\n", text).encode(), "no trailing spaces"),
+        (lambda text: text.rstrip("\n").encode(), "no newline at its end"),
         (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
     ],
 )

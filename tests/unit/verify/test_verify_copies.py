@@ -25,7 +25,7 @@ def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
     verdict = judged(tmp_path, data, data[:40], b"", data)
     assert (verdict.rule, verdict.status) == ("copies", Status.PASS)
     assert verdict.detail == "4 copies, behind: node 1, node 2"
-    assert judged(tmp_path, data, data, data).detail == "3 copies, equally long"
+    assert judged(tmp_path, data, data, data).detail == "3 copies of the same size"
 
 
 @pytest.mark.parametrize("odd", [0, 2], ids=["the judged one", "another one"])

@@ -56,7 +56,7 @@ def test_order_accepts(tmp_path, name):
 
 def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path):
     rules = verdicts(tmp_path, closed((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
-    assert rules["order"].detail == "3 blocks to be sorted by time and node id within their rounds"
+    assert rules["order"].detail == "3 blocks checked"
     nothing = verdicts(tmp_path, b"nonsense\n")
     assert [nothing[rule].detail for rule in ("order", "session-order", "complete")] == ["", "", ""]
 
@@ -73,9 +73,9 @@ def test_order_is_checked_across_chunk_boundaries(tmp_path):
 @pytest.mark.parametrize(
     ("texts", "where"),
     [
-        (["1", "2", "4"], "session a has 4 after 2 in line 11"),
-        (["1", "2", "2"], "session a has 2 after 2 in line 11"),
-        (["21", "23", "22"], "session a has 23 after 21 in line 6"),
+        (["1", "2", "4"], "session a goes from 2 to 4 at line 11"),
+        (["1", "2", "2"], "session a goes from 2 to 2 at line 11"),
+        (["21", "23", "22"], "session a goes from 21 to 23 at line 6"),
         (["1", "hello", "2"], ""),
     ],
 )
@@ -83,7 +83,7 @@ def test_texts_without_a_history_need_not_count(tmp_path, texts, where):
     data = b"".join(closed((0, "a", 5, text), (1, "b", 6, "5" if n else "4")) for n, text in enumerate(texts[:2]))
     verdict = verdicts(tmp_path, data + closed((0, "a", 7, texts[2])))["session-order"]
     assert (verdict.status, str(verdict.coverage)) == (Status.NOT_CHECKED, "1 of 2 sessions")
-    assert verdict.detail == f"1 session ascends by one; {where}".removesuffix("; ")
+    assert verdict.detail == f"1 session with consecutively numbered messages; {where}".removesuffix("; ")
     assert "history of session a" in verdict.needs
 
 

@@ -118,7 +118,7 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(tmp_path,
     data = closed((0, "a", 51, "x")) + closed((0, "a", 52, held))
     rules = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
     assert failed(rules) == {"no-loss"}
-    what = f'message 2 of session a, "{lost}", was acknowledged, but line 4 of the file has "{held}" under its number'
+    what = f'message 2 of session a, "{lost}", was acknowledged, but line 4 of the file has "{held}" in its place'
     assert rules["no-loss"].counterexample.what == what
     shown = rules["no-loss"].counterexample
     invoke, ok, block = shown.places
@@ -131,7 +131,7 @@ def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_pa
     path = put(tmp_path / "h.jsonl", *number_history([begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done")]))
     rules = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
     assert failed(rules) == {"no-loss", "no-invention"}
-    shown = '"x" of time 51, was acknowledged, but line 1 of the file has "x" of time 53 under its number'
+    shown = '"x" with time 51, was acknowledged, but line 1 of the file has "x" with time 53 in its place'
     assert rules["no-loss"].counterexample.what == f"message 1 of session a, {shown}"
 
 
@@ -196,4 +196,4 @@ def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(
     reports = [check(output, Evidence(read_histories([path], {path: sum(sizes[:end])}))) for end in range(1, 7)]
     assert [bool(report.failed) for report in reports] == [False] * 5 + [True]
     details = [next(verdict.detail for verdict in report.verdicts if verdict.rule == "no-loss") for report in reports]
-    assert details == ["1 acknowledged message of 1 session"] * 5 + ["2 acknowledged messages of 1 session"]
+    assert details == ["1 acknowledged message from 1 session"] * 5 + ["2 acknowledged messages from 1 session"]

@@ -51,9 +51,9 @@ def test_a_program_with_a_history_may_send_anything_but_its_order_is_checked(tmp
     rounds[2] = [(0, "probe", 6, texts[2])]
     histories = write_histories(tmp_path, rounds)
     verdict = verdicts(tmp_path, file_of(rounds), histories)["session-order"]
-    assert (verdict.status, verdict.detail) == (Status.PASS, "1 session in the order of sending")
+    assert (verdict.status, verdict.detail) == (Status.PASS, "1 session in the same order as in the histories")
     swapped = verdicts(tmp_path, file_of([rounds[0], rounds[2], rounds[1]]), histories)["session-order"]
-    assert swapped.counterexample.what == "session probe: line 7 has message 2 after 3"
+    assert swapped.counterexample.what == "session probe: line 7 has message 2 after message 3"
     assert [place.line for place in swapped.counterexample.places] == [4, 7]
 
 
@@ -147,7 +147,7 @@ def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path):
     assert "session 2" in rules["no-invention"].needs
     for rule in HISTORY_RULES:
         assert (rules[rule].status, str(rules[rule].coverage)) == (Status.NOT_CHECKED, "80 of 120 messages")
-    assert rules["no-loss"].summary.startswith("checked for only 80 of 120 messages; 80 acknowledged messages of 2 sessions")
+    assert rules["no-loss"].summary.startswith("checked for only 80 of 120 messages; 80 acknowledged messages from 2 sessions")
 
 
 @pytest.mark.parametrize("position", [0, 20, 40])
@@ -189,7 +189,7 @@ def test_parts_of_a_history_count_once_in_any_order(tmp_path):
     path = write_history(tmp_path / "h.jsonl", [*lines[50:], *lines[:9], *lines])
     rules = verdicts(tmp_path, file_of(own), [path])
     assert passed(rules)
-    assert rules["no-loss"].detail == "40 acknowledged messages of 1 session"
+    assert rules["no-loss"].detail == "40 acknowledged messages from 1 session"
 
 
 def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path):

@@ -166,14 +166,11 @@ def _listed(rounds: list[Round], voters: int) -> list[Round]:
 def test_only_members_make_a_majority(tmp_path, voters):
     """A cluster of one node is to grow to three; the first one has rounds that the others are still to get."""
     rounds = _listed(chain(ROUNDS), voters) if voters else chain(ROUNDS)
-    for node in range(3):
-        write(
-            tmp_path,
-            node,
-            rounds if node == 0 else rounds[:6] if voters else [],
-            6 if node == 0 else 0,
-            nodes=3 if voters else 1,
-        )
+    nodes = 3 if voters else 1
+    replicated = rounds[:6] if voters else []
+    write(tmp_path, 0, rounds, 6, nodes=nodes)
+    for node in (1, 2):
+        write(tmp_path, node, replicated, 0, nodes=nodes)
     assert judged(tmp_path, file_of(ROUNDS)).status is (Status.PASS if voters < 2 else Status.FAIL)
 
 
@@ -217,7 +214,7 @@ def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, 
     for node in nodes:
         _flip(tmp_path, node, 500)
     result = report(tmp_path, file_of(ROUNDS), journals=journal_dirs(tmp_path))
-    assert result.summary.text.startswith(f"Damage in the {named} violates agreement; no fault was found in the file")
+    assert result.summary.text.startswith(f"Damage in the {named} violates agreement; nothing is wrong with the file itself")
     shown = result.failed[0].counterexample
     assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
     assert "`votesync replace 1`" in shown.hint

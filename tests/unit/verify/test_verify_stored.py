@@ -67,14 +67,14 @@ def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tm
 
 def test_the_report_and_stored_rows_say_what_verify_says(run):
     (run / "history" / "client_2.jsonl").unlink()
-    said = (
-        "passes 4 of 11 rules; checked for only 20 of 30 messages: no-loss, no-duplicate, no-invention, real-time; "
+    summary = (
+        "passes 4 of 11 rules; no-loss, no-duplicate, no-invention, real-time checked for only 20 of 30 messages; "
         "not checked: one-writer, majority, agreement (30 blocks in 10 rounds)."
     )
-    assert verify(run, code=0).endswith(f"output.txt {said}\n")
-    assert summarize(list(map(json.loads, verify(run, "--json", code=0).splitlines()))) == ("PASS", f"The file {said}")
+    assert verify(run, code=0).endswith(f"output.txt {summary}\n")
+    assert summarize(list(map(json.loads, verify(run, "--json", code=0).splitlines()))) == ("PASS", f"The file {summary}")
     report = " ".join(votesync(run.parent, "report", "--run", str(run)).stdout.split())
-    assert said in report
+    assert summary in report
     assert "Nothing was lost" not in report
 
 

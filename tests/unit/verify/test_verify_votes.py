@@ -74,7 +74,7 @@ def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path):
     _without_votes(logs, MIDDLE + 2, (2, 3, 4))
     verdict = judged(tmp_path, logs)["majority"]
     assert verdict.status is Status.PASS
-    assert "a majority of 3 to 5 nodes" in verdict.detail
+    assert "a cluster of 3 to 5 nodes" in verdict.detail
     _without_votes(logs, MIDDLE - 1, (2, 3, 4))
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 

@@ -16,36 +16,36 @@ HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
 
 
 def blocks(*rows: Row) -> bytes:
-    """Native blocks."""
+    """Return a native block for each row."""
     return b"".join(render_block(node, native_body(session, time, text)) for node, session, time, text in rows)
 
 
 def closed(*rows: Row) -> bytes:
-    """One round."""
+    """Return one round: the rows' blocks and a separator."""
     return blocks(*rows) + SEPARATOR
 
 
 def good_rounds(rounds: int, sessions: int = 3) -> list[list[Row]]:
-    """Rounds in which each session has its next message, at times that ascend inside the round and step back after it."""
+    """Return rounds with the next message of each session. Times ascend within a round, and go back after it."""
     return [[(s, str(s), 1000 + 10 * s + r, str(r + 1)) for s in range(sessions)] for r in range(rounds)]
 
 
 def file_of(rounds: list[list[Row]]) -> bytes:
-    """Their file."""
+    """Return the file that has these rounds."""
     return b"".join(closed(*rows) for rows in rounds)
 
 
 def history_lines(rounds: list[list[Row]], session: str) -> list[dict[str, Any]]:
-    """What the client of `session` noted while these rounds were written, one round after the other."""
+    """Return the history that the client of `session` would record while these rounds are written in turn."""
     lines: list[dict[str, Any]] = []
     seq = 0
     for number, rows in enumerate(rounds):
         for node, name, time, text in rows:
             if name == session:
                 seq += 1
-                own = {"session": session, "seq": seq}
-                lines.append({"event": "invoke", **own, "time": time, "text": text, "node": node, "mono": 100 * number})
-                lines.append({"event": "ok", **own, "round": number + 1, "offset": None, "mono": 100 * number + 50})
+                message = {"session": session, "seq": seq}
+                lines.append({"event": "invoke", **message, "time": time, "text": text, "node": node, "mono": 100 * number})
+                lines.append({"event": "ok", **message, "round": number + 1, "offset": None, "mono": 100 * number + 50})
     begin = {"event": "begin", "session": session, "from": 1, "to": seq, "boot": "b", "mono": 0, "ts": 1.0}
     counts = {"acked": seq, "unknown": 0, "failed": 0, "complete": True}
     done = {"event": "done", "session": session, **counts, "mono": 9, "ts": 2.0}
@@ -53,13 +53,13 @@ def history_lines(rounds: list[list[Row]], session: str) -> list[dict[str, Any]]
 
 
 def write_histories(directory: Path, rounds: list[list[Row]]) -> list[Path]:
-    """One history file a session."""
+    """Write one history file per session, and return their paths."""
     sessions = sorted({row[1] for rows in rounds for row in rows})
     return [write_history(directory / f"client_{session}.jsonl", history_lines(rounds, session)) for session in sessions]
 
 
 def write_history(path: Path, lines: list[dict[str, Any]]) -> Path:
-    """One history file, in the client's own spelling. Lines without a number get their own."""
+    """Write a history file in the client's format. Lines without a number get their line number."""
     text = "".join(json.dumps(line, separators=(",", ":"), ensure_ascii=False) + "\n" for line in number_history(lines))
     path.write_text(text, "utf-8")
     return path
@@ -72,26 +72,26 @@ def number_history(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def write_output(directory: Path, data: bytes) -> Path:
-    """The shared file."""
+    """Write the shared file, and return its path."""
     (directory / "output.txt").write_bytes(data)
     return directory / "output.txt"
 
 
 def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> dict[str, Verdict]:
-    """The verdicts on a file, by rule."""
+    """Check a file with this content, and return the verdicts by rule."""
     return {verdict.rule: verdict for verdict in report(directory, data, histories, **evidence).verdicts}
 
 
 def report(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> Report:
-    """The report on a file."""
+    """Check a file with this content, and return the report."""
     return check(write_output(directory, data), Evidence(read_histories(histories) if histories else None, **evidence))
 
 
 def failed(rules: dict[str, Verdict]) -> set[str]:
-    """The rules that failed."""
+    """Return the rules that failed."""
     return {rule for rule, verdict in rules.items() if verdict.status is Status.FAIL}
 
 
 def passed(rules: dict[str, Verdict]) -> bool:
-    """Whether all rules that need histories passed."""
+    """Return True if all rules that need histories passed."""
     return {rules[rule].status for rule in HISTORY_RULES} == {Status.PASS}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from verify_maker import Row
 
 from node_runtime.protocol.votelog import Event, encode
@@ -13,14 +15,16 @@ Logs = dict[int, list[Event]]
 
 
 def start(node: int, last: int = 0) -> Event:
-    """A node's first line."""
+    """Return the first line of a node's log."""
     return {"ts": 1.0, "mono": 1, "node": node, "event": "start", "term": 0, "nodes": NODES, "last": last, "recovering": False}
 
 
 def logs_of(rounds: list[list[Row]], term: int = 1, leader: int = 0, voters: tuple[int, ...] = (1, 2, 3, 4)) -> Logs:
-    """The logs of a run without trouble: node `leader` proposes and grants, `voters` vote, each node writes its own."""
+    """Return the logs of a run without faults: `leader` proposes and grants, `voters` vote, each node writes."""
     maker = RunMaker(NODES, leader)
-    maker.logs, maker.terms, maker.index = {node: [start(node)] for node in range(NODES)}, dict.fromkeys(range(NODES), term), 0
+    maker.logs = {node: [start(node)] for node in range(NODES)}
+    maker.terms = dict.fromkeys(range(NODES), term)
+    maker.index = 0
     for rows in rounds:
         maker.burst(1, rows, silent=maker.alive - {*voters})
     for node in range(NODES):
@@ -29,7 +33,7 @@ def logs_of(rounds: list[list[Row]], term: int = 1, leader: int = 0, voters: tup
 
 
 def book_of(logs: Logs) -> VoteBook:
-    """These logs as they are read, nodes in any order. Lines without a number get one, as if the node had logged just these."""
+    """Load the logs as `verify` does, highest node first. Lines without a number are numbered consecutively."""
     numbered = ({"line": line} | event for node in sorted(logs, reverse=True) for line, event in enumerate(logs[node], 1))
     return load_votes(map(encode, numbered))
 
@@ -40,11 +44,12 @@ def number_lines(logs: Logs) -> Logs:
 
 
 def events(logs: Logs, kind: str, index: int) -> list[Event]:
-    """The events of one kind about one round."""
-    return [event for log in logs.values() for event in log if event["event"] == kind and event.get("round") == index]
+    """Return the events of one kind about one round."""
+    all_events = chain.from_iterable(logs.values())
+    return [event for event in all_events if event["event"] == kind and event.get("round") == index]
 
 
 def drop(logs: Logs, *unwanted: Event) -> None:
-    """Take events away."""
+    """Remove these events from the logs."""
     for log in logs.values():
         log[:] = [event for event in log if all(event is not other for other in unwanted)]
