@@ -60,7 +60,7 @@ async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path)
 
 
 def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path):
-    notes = Notes("bench-1.0", 4, room=10)
+    notes = Notes("bench-1.0", 4, capacity=10)
     for first in (1, 7, 13):
         notes.sent(first, 6, first, 0)
         notes.acked(first + 5)
