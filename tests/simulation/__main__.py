@@ -12,34 +12,38 @@ from tests.simulation.runner import Batch, run_many, run_plan
 from tests.simulation.shrink import explain
 from tests.simulation.totals import Totals
 
-SAY_EVERY_S = 60.0
+PROGRESS_INTERVAL_S = 60.0
 
 
 def main(arguments: list[str]) -> int:
-    """0: all promises kept; 1: one was broken."""
-    asked = _parser().parse_args(arguments)
-    if asked.record:
+    """Run the simulator. Return 1 if a promise was broken, otherwise 0."""
+    options = _parser().parse_args(arguments)
+    if options.record:
         record()
         return 0
-    if asked.seed is not None or asked.plan is not None:
-        return _one(Plan.from_json(asked.plan) if asked.plan else Plan.draw(asked.seed, copies=asked.copies), asked)
-    first, _, last = (asked.seeds or ("0:" if asked.seconds else "0:2000")).partition(":")
+    if options.plan:
+        return _run_one(Plan.from_json(options.plan), options)
+    if options.seed is not None:
+        return _run_one(Plan.draw(options.seed, copies=options.copies), options)
+    default_seeds = "0:" if options.seconds else "0:2000"
+    first, _, last = (options.seeds or default_seeds).partition(":")
+    end = int(last) if last else None
     started = time.monotonic()
-    batch = run_many(int(first), int(last) if last else None, asked.jobs, asked.seconds, Progress().tell, copies=asked.copies)
+    batch = run_many(int(first), end, options.jobs, options.seconds, Progress().report, copies=options.copies)
     for line in batch.totals.lines():
         print(line)
-    print(f"{len(batch.failed)} seeds broke a promise; {time.monotonic() - started:.0f} s on {asked.jobs} processes")
+    print(f"{len(batch.failed)} seeds broke a promise; {time.monotonic() - started:.0f} s on {options.jobs} processes")
     if batch.failed:
-        print("\n".join(explain(batch.failed[0], asked.shrink)))
+        print("\n".join(explain(batch.failed[0], options.shrink)))
     return 1 if batch.failed else 0
 
 
-def _one(plan: Plan, asked: argparse.Namespace) -> int:
+def _run_one(plan: Plan, options: argparse.Namespace) -> int:
     result = run_plan(plan)
-    if asked.trace:
+    if options.trace:
         print("\n".join(result.trace))
     if result.broken is not None:
-        print("\n".join(explain(result, asked.shrink)))
+        print("\n".join(explain(result, options.shrink)))
         return 1
     for line in result.totals.lines():
         print(line)
@@ -48,19 +52,19 @@ def _one(plan: Plan, asked: argparse.Namespace) -> int:
 
 
 class Progress:
-    """Says at once what fails, and now and then how far it is."""
+    """Prints failures at once, and the progress at intervals."""
 
     def __init__(self) -> None:
         self._totals = Totals()
-        self._next = time.monotonic() + SAY_EVERY_S
+        self._next_report = time.monotonic() + PROGRESS_INTERVAL_S
 
-    def tell(self, batch: Batch) -> None:
-        """A few more seeds are done."""
+    def report(self, batch: Batch) -> None:
+        """Report a finished batch of seeds."""
         for result in batch.failed:
             print(f"seed {result.plan.seed}: {result.text}", flush=True)
         self._totals.add(batch.totals)
-        if time.monotonic() >= self._next:
-            self._next += SAY_EVERY_S
+        if time.monotonic() >= self._next_report:
+            self._next_report += PROGRESS_INTERVAL_S
             print(f"{self._totals.seeds:,} seeds, {self._totals.events:,} events so far", file=sys.stderr, flush=True)
 
 

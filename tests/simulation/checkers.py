@@ -1,6 +1,6 @@
-"""What a checker is: it sees the run from outside the nodes, one promise each, and fails loudly.
+"""The base class of the checkers. Each observes a run from outside the nodes, and raises if its promise is broken.
 
-`Tell` passes on what happens to those who watch for it. The checkers themselves are in `truth`, `log_checkers`,
+`Notifier` passes events to the checkers that handle them. The checkers themselves are in `truth`, `log_checkers`,
 `file_checkers`, `health_checkers` and `promise_checkers`.
 """
 
@@ -27,7 +27,7 @@ class Violation(AssertionError):
 
 
 class Checker:
-    """The events that a checker may watch; each is ignored unless a subclass says otherwise."""
+    """The events that a checker can handle. Each is ignored unless a subclass overrides its method."""
 
     def on_boot(self, world: World, node: SimNode, before: dict[int, bytes]) -> None:
         """A node has started and read its disk; `before`: the digests of the rounds that it had made durable."""
@@ -45,7 +45,7 @@ class Checker:
         """A node's journal holds these rounds now."""
 
     def on_decided(self, world: World, node: SimNode, round_: Round) -> None:
-        """A node takes a round for decided."""
+        """A node considers a round decided."""
 
     def on_turn(self, world: World, node: SimNode, write: WriteTurn) -> None:
         """A node has written turns that it was granted."""
@@ -54,44 +54,44 @@ class Checker:
         """A node is about to write into the shared file."""
 
     def on_written(self, world: World, node: SimNode, written: int, synced: int) -> None:
-        """A node takes the rounds up to `written` for being in the file, and up to `synced` for fsynced there."""
+        """A node considers the rounds up to `written` to be in the file, and those up to `synced` to be fsynced."""
 
     def on_read(self, world: World, content: bytes, node: NodeId) -> None:
         """Somebody has read the shared file, or the copy of a node."""
 
     def on_request(self, world: World, node: SimNode, request: Submitted | Asked) -> None:
-        """A node takes in a client's request."""
+        """A node receives a client's request."""
 
-    def on_ack(self, world: World, line: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
         """A node acknowledges a message."""
 
-    def on_refused(self, world: World, line: Line, session: str, seq: int, code: str) -> None:
+    def on_refused(self, world: World, connection: Line, session: str, seq: int, code: str) -> None:
         """A node refuses a message."""
 
-    def on_told(self, world: World, line: Line, session: str, last: int | None) -> None:
-        """A node says what the last number of a session is, or that it cannot know."""
+    def on_last_seq(self, world: World, connection: Line, session: str, last: int | None) -> None:
+        """A node reports the last sequence number of a session, or None if it cannot know."""
 
     def at_end(self, world: World) -> None:
         """Everything has healed and settled."""
 
 
 class Tell:
-    """One method for each event; a checker that does not watch for it costs nothing."""
+    """Has one method for each event of `Checker`, which calls only the checkers that override it."""
 
     def __init__(self, world: World, checkers: Iterable[Checker]) -> None:
         listed = list(checkers)
         for event in [name for name in vars(Checker) if name.startswith(("on_", "at_"))]:
             ignored = getattr(Checker, event)
-            watching = [getattr(checker, event) for checker in listed if getattr(type(checker), event) is not ignored]
-            setattr(self, event, _teller(world, watching))
+            handlers = [getattr(checker, event) for checker in listed if getattr(type(checker), event) is not ignored]
+            setattr(self, event, _dispatcher(world, handlers))
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         raise AttributeError(name)
 
 
-def _teller(world: World, watching: list[Callable[..., None]]) -> Callable[..., None]:
-    def tell(*facts: Any) -> None:
-        for watcher in watching:
-            watcher(world, *facts)
+def _dispatcher(world: World, handlers: list[Callable[..., None]]) -> Callable[..., None]:
+    def dispatch(*arguments: Any) -> None:
+        for handler in handlers:
+            handler(world, *arguments)
 
-    return tell
+    return dispatch

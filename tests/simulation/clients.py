@@ -1,4 +1,4 @@
-"""Simulated clients: retries, failover, windows, skewed clocks; some change nodes, some reuse the numbers of others."""
+"""Simulated clients with retries, failover, windows and skewed clocks. Some switch nodes or reuse sequence numbers."""
 
 from __future__ import annotations
 
@@ -17,30 +17,30 @@ ENDLESS = 1 << 40  # messages
 
 
 class Line:
-    """One connection of a client to a node, first in, first out; answers on an old one are heard no more."""
+    """One FIFO connection from a client to a node. The client ignores replies on a connection that it has replaced."""
 
     def __init__(self, client: SimClient, node: int) -> None:
         self.client = client
         self.node = node
         self.sent: dict[tuple[str, int], bytes] = {}
         self.answered: dict[str, int] = {}
-        self.known = 0  # the last number that was acknowledged when it asked
+        self.known = 0  # the last sequence number acknowledged before the client's query
         self._due = 0
 
     def send(self, messages: list[Message]) -> None:
-        """The client's messages travel to the node."""
+        """Send messages to the node."""
         self.sent.update({(message.session, message.seq): message.block for message in messages})
         self._to_node(Submitted(messages, self))
 
     def ask(self, session: str) -> None:
-        """`hello`: the node is asked for the last number of a session."""
+        """Ask the node for the last sequence number of a session, as `hello` does."""
 
-        def told(last: int | None) -> None:
+        def reply(last: int | None) -> None:
             world = self.client.world
-            world.tell.on_told(self, session, last)
-            world.after(world.rng.randint(50, 300), lambda: self.client.on_told(self, last))
+            world.notify.on_last_seq(self, session, last)
+            world.after(world.rng.randint(50, 300), lambda: self.client.on_last_seq(self, last))
 
-        self._to_node(Asked(session, told))
+        self._to_node(Asked(session, reply))
 
     def _to_node(self, item: Submitted | Asked) -> None:
         world = self.client.world
@@ -48,24 +48,24 @@ class Line:
         world.after(self._due - world.now, lambda: world.nodes[self.node].later(item))
 
     def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
-        """The node's answer travels back."""
+        """Deliver the node's acknowledgements to the client."""
         world = self.client.world
         for seq, round_, offset in rows:
-            world.tell.on_ack(self, session, seq, round_, offset)
+            world.notify.on_ack(self, session, seq, round_, offset)
         world.after(world.rng.randint(50, 300), lambda: self.client.on_acks(self, session, [row[0] for row in rows]))
 
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
-        """The node says no for now: the client tries again, perhaps elsewhere."""
+        """Deliver the node's refusal to the client, which retries, perhaps on another node."""
         world = self.client.world
         world.totals.refused += 1
-        world.tell.on_refused(self, session, seq, code)
+        world.notify.on_refused(self, session, seq, code)
         world.after(world.rng.randint(5, 50) * MILLI, lambda: self.client.on_failure(self, code))
 
 
 class SimClient:
-    """Sends `messages` messages, at most `window` unanswered, each again until it is acknowledged.
+    """A client that sends `plan.messages` messages, at most `plan.window` at a time, and retries until each is acknowledged.
 
-    One that `wanders` forgets its number when all is answered, goes to another node and asks there.
+    A client that `wanders` switches to another node whenever everything is answered, and asks it for its sequence number.
     """
 
     patience = 1500 * MILLI
@@ -73,88 +73,94 @@ class SimClient:
     def __init__(self, world: World, session: str, home: int) -> None:
         self.world = world
         self.session = session
-        self.line = Line(self, home)
+        self.connection = Line(self, home)
         self.unanswered: dict[int, tuple[int, str]] = {}
         self.next = 1
-        self.most = ENDLESS if "endless" in world.plan.kinds else world.plan.messages
+        self.message_limit = ENDLESS if "endless" in world.plan.kinds else world.plan.messages
         self.wanders = "wander" in world.plan.kinds and world.rng.random() < 0.5
         self.skew = world.rng.choice((0, 0, -5_000_000, 3_000_000, 700))
         self.codes: list[str] = []
-        self._progress = 0
+        self._progress_at = 0
         self._thinking = False
         self._asking = False
 
     @property
     def finished(self) -> bool:
         """Whether everything is sent and acknowledged."""
-        return self.next > self.most and not self.unanswered
+        return self.next > self.message_limit and not self.unanswered
 
     def start(self) -> None:
         """Begin sending."""
-        self._fill()
-        self._watch()
+        self._fill_window()
+        self._check_progress()
 
-    def on_acks(self, line: Line, session: str, seqs: list[int]) -> None:
-        """Acknowledged: remember when, send more. An answer on an old connection counts no more."""
-        if line is not self.line:
+    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+        """Record acknowledgements and send more. Ignore those from an old connection."""
+        if connection is not self.connection:
             return
         for seq in seqs:
             if self.unanswered.pop(seq, None) is not None:
-                self.world.acked[session, seq] = self._progress = self.world.now
+                self.world.acked[session, seq] = self._progress_at = self.world.now
                 self.world.totals.acked += 1
         if self.wanders and not self.unanswered and not self.finished:
-            self._go_on_at(self.elsewhere())
+            self._resume_session_at(self.choose_node())
         else:
-            self._more()
+            self._send_more()
 
-    def on_failure(self, line: Line, code: str) -> None:
-        """Refused on the current connection: go on over a new one."""
+    def on_failure(self, connection: Line, code: str) -> None:
+        """Reconnect after a refusal on the current connection."""
         self.codes.append(code)
-        if line is self.line:
-            self._reconnect(line.node) if code == "busy" else self._fail_over()  # that node goes on looking where it was
+        if connection is not self.connection:
+            return
+        if code == "busy":
+            self._reconnect(connection.node)  # the same node resumes its lookup where it stopped
+        else:
+            self._fail_over()
 
-    def on_told(self, line: Line, last: int | None) -> None:
-        """Another node has said where the session stands: go on behind that."""
-        if line is not self.line or not self._asking:
+    def on_last_seq(self, connection: Line, last: int | None) -> None:
+        """Continue the session after the sequence number that the node reported, or ask again if it does not know."""
+        if connection is not self.connection or not self._asking:
             return
         if last is None:
-            self._go_on_at(self.elsewhere())
+            self._resume_session_at(self.choose_node())
             return
         self._asking = False
         self.next = last + 1
-        self._more()
+        self._send_more()
 
-    def _go_on_at(self, node: int) -> None:
-        self.line = Line(self, node)
-        self.line.known = self.next - 1
+    def _resume_session_at(self, node: int) -> None:
+        self.connection = Line(self, node)
+        self.connection.known = self.next - 1
         self._asking = True
-        self._progress = self.world.now
-        self.line.ask(self.session)
+        self._progress_at = self.world.now
+        self.connection.ask(self.session)
 
-    def _more(self) -> None:
-        """Think, then send."""
+    def _send_more(self) -> None:
+        """Send more messages after the think time."""
         think = self.world.think_ms
         if not think:
-            self._fill()
+            self._fill_window()
         elif not self._thinking:
             self._thinking = True
-            self.world.after(self.world.rng.randint(0, think) * MILLI, self._fill)
+            self.world.after(self.world.rng.randint(0, think) * MILLI, self._fill_window)
 
-    def _fill(self) -> None:
-        plan, rng, world = self.world.plan, self.world.rng, self.world
+    def _fill_window(self) -> None:
+        plan = self.world.plan
+        rng = self.world.rng
+        world = self.world
         self._thinking = False
-        fresh = []
-        while self.next <= self.most and len(self.unanswered) < plan.window and not self._asking:
+        new_seqs = []
+        while self.next <= self.message_limit and len(self.unanswered) < plan.window and not self._asking:
             time = max(0, world.now + self.skew + rng.choice((0, 0, 0, -20_000)) + 6_000_000)
-            self.unanswered[self.next] = (time, self._text())
+            self.unanswered[self.next] = (time, self._draw_text())
             world.texts[self.session, self.next] = self.unanswered[self.next]
             world.invoked[self.session, self.next] = world.now
             world.totals.submitted += 1
-            fresh.append(self.next)
+            new_seqs.append(self.next)
             self.next += 1
-        self._send(fresh)
+        self._send(new_seqs)
 
-    def _text(self) -> str:
+    def _draw_text(self) -> str:
         rng = self.world.rng
         if rng.random() < 0.9:
             return str(self.next)
@@ -163,76 +169,81 @@ class SimClient:
 
     def _send(self, seqs: list[int]) -> None:
         if seqs:
-            line = self.line
-            line.send([message_of(line.node, self.session, seq, *self.unanswered[seq]) for seq in seqs])
+            connection = self.connection
+            connection.send([message_of(connection.node, self.session, seq, *self.unanswered[seq]) for seq in seqs])
 
     def _fail_over(self) -> None:
-        plan, node = self.world.plan, self.line.node
+        plan = self.world.plan
+        node = self.connection.node
         if "failover" in plan.kinds or self.world.nodes[node].core is None or not self.world.nodes[node].is_member:
-            node = self.elsewhere()
+            node = self.choose_node()
         self._reconnect(node)
 
-    def elsewhere(self) -> int:
-        """The node to go to when the current one does not answer, or says no; one whose process is gone refuses at once."""
+    def choose_node(self) -> int:
+        """Choose a random node to switch to. Dead nodes are skipped, since they refuse a connection at once."""
         return self.world.rng.choice([node.id for node in self.world.nodes if not node.is_dead])
 
     def _reconnect(self, node: int) -> None:
         if self._asking:
-            self._go_on_at(node)
+            self._resume_session_at(node)
             return
-        self.line = Line(self, node)
-        self._progress = self.world.now
+        self.connection = Line(self, node)
+        self._progress_at = self.world.now
         self._send(sorted(self.unanswered))
 
-    def _watch(self) -> None:
+    def _check_progress(self) -> None:
+        """Switch nodes if there has been no progress for too long, and schedule the next check."""
         if self.finished:
             return
-        if (self.unanswered or self._asking) and self.world.now - self._progress > self.patience:
-            self._reconnect(self.elsewhere())
-        self.world.after(500 * MILLI, self._watch)
+        if (self.unanswered or self._asking) and self.world.now - self._progress_at > self.patience:
+            self._reconnect(self.choose_node())
+        self.world.after(500 * MILLI, self._check_progress)
 
 
 class Crowd(SimClient):
-    """Many sessions of one message each, sent together; `unanswered` are their numbers in the crowd."""
+    """Many sessions of one message each, sent together. The keys of `unanswered` number the sessions."""
 
     def __init__(self, world: World, name: str, home: int) -> None:
         super().__init__(world, name, home)
-        self.most = world.plan.crowd
+        self.message_limit = world.plan.crowd
         self.wanders = False
 
-    def _fill(self) -> None:
-        plan, world = self.world.plan, self.world
+    def _fill_window(self) -> None:
+        plan = self.world.plan
+        world = self.world
         self._thinking = False
-        fresh = []
-        while self.next <= self.most and len(self.unanswered) < max(1, plan.crowd // 4):
+        new_seqs = []
+        while self.next <= self.message_limit and len(self.unanswered) < max(1, plan.crowd // 4):
             self.unanswered[self.next] = (world.now, str(self.next))
-            world.texts[self._member(self.next), 1] = self.unanswered[self.next]
-            world.invoked[self._member(self.next), 1] = world.now
+            world.texts[self._session_name(self.next), 1] = self.unanswered[self.next]
+            world.invoked[self._session_name(self.next), 1] = world.now
             world.totals.submitted += 1
-            fresh.append(self.next)
+            new_seqs.append(self.next)
             self.next += 1
-        self._send(fresh)
+        self._send(new_seqs)
 
-    def _member(self, number: int) -> str:
+    def _session_name(self, number: int) -> str:
         return f"{self.session}.{number}"
 
     def _send(self, seqs: list[int]) -> None:
         if seqs:
-            line = self.line
-            line.send([message_of(line.node, self._member(number), 1, *self.unanswered[number]) for number in seqs])
+            connection = self.connection
+            connection.send(
+                [message_of(connection.node, self._session_name(number), 1, *self.unanswered[number]) for number in seqs]
+            )
 
-    def on_acks(self, line: Line, session: str, seqs: list[int]) -> None:
-        """One of the sessions is answered."""
+    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+        """Record the acknowledgement of one session's message."""
         number = int(session.rpartition(".")[2])
-        if line is self.line and self.unanswered.pop(number, None) is not None:
-            self.world.acked[session, 1] = self._progress = self.world.now
+        if connection is self.connection and self.unanswered.pop(number, None) is not None:
+            self.world.acked[session, 1] = self._progress_at = self.world.now
             self.world.totals.acked += 1
-            if len(self.unanswered) <= self.most // 8:
-                self._more()
+            if len(self.unanswered) <= self.message_limit // 8:
+                self._send_more()
 
 
 class Usurper(SimClient):
-    """Sends other messages under numbers of a session that are in the file: none may be acknowledged (rule 58)."""
+    """A client that reuses acknowledged sequence numbers for other messages. None may be acknowledged (invariant 58)."""
 
     def __init__(self, world: World, victim: SimClient) -> None:
         super().__init__(world, victim.session, 0)
@@ -240,28 +251,31 @@ class Usurper(SimClient):
 
     @property
     def finished(self) -> bool:
-        """Nobody waits for it."""
+        """Always True: the run does not wait for this client."""
         return True
 
     def start(self) -> None:
-        """Wait until there is something to take."""
-        rng, world = self.world.rng, self.world
+        """Send a conflicting message if the victim has an acknowledged one, and schedule the next attempt."""
+        rng = self.world.rng
+        world = self.world
         taken = [seq for session, seq in world.acked if session == self.session]
         if taken:
-            self.line = Line(self, self.elsewhere())
+            self.connection = Line(self, self.choose_node())
             seq = rng.choice(taken)
-            self.line.send([message_of(self.line.node, self.session, seq, world.texts[self.session, seq][0], "usurped")])
+            self.connection.send(
+                [message_of(self.connection.node, self.session, seq, world.texts[self.session, seq][0], "usurped")]
+            )
             self._tries -= 1
         if self._tries:
             world.after(rng.randint(100, 2000) * MILLI, self.start)
 
-    def on_acks(self, line: Line, session: str, seqs: list[int]) -> None:
-        """The checkers have seen it."""
+    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+        """Do nothing: the checkers report the violation."""
 
-    def on_failure(self, line: Line, code: str) -> None:
-        """As it should be."""
+    def on_failure(self, connection: Line, code: str) -> None:
+        """Do nothing: a refusal is expected."""
 
 
 def message_of(node: int, session: str, seq: int, time: int, text: str) -> Message:
-    """A message as the node takes it in."""
+    """Build a message as the node's client port does."""
     return Message(time, node, session, seq, render_block(node, native_body(session, time, text)))

@@ -12,7 +12,7 @@ from tests.simulation.rot import sound_frames
 
 def damage_old_data(world, node):
     """Flip a bit or clear a sector in a running node's journal or checkpoints, mostly before its older checkpoint."""
-    if node.core is None or node.frozen or not _may_harm(world, node) or not is_calm(world):
+    if node.core is None or node.frozen or not _may_damage(world, node) or not is_calm(world):
         return
     if world.plan.keep == "all" and MEMBERS not in world.plan.kinds and world.rng.random() < 0.5:
         _damage_recent_frame(world, node)
@@ -76,7 +76,7 @@ def roll_back_later(world, node):
 def _roll_back_if_harmless(world, snapshot):
     """No protocol survives a forgotten vote or the loss of a majority's copy, so neither is injected (docs/BACKUP.md)."""
     node = snapshot.node
-    if world.now >= world.plan.fault_until or node.core is None or node.frozen or not _may_harm(world, node):
+    if world.now >= world.plan.fault_until or node.core is None or node.frozen or not _may_damage(world, node):
         return
     if (
         node.journal.state != snapshot.state
@@ -88,11 +88,11 @@ def _roll_back_if_harmless(world, snapshot):
         snapshot.restore()
 
 
-def _may_harm(world, node):
-    """Whether a majority of the voters stays unharmed."""
+def _may_damage(world, node):
+    """Return True if a majority of the voters stays intact when this node is damaged."""
     voters = world.truth.voters(world, len(world.truth.rounds))
-    harmed = {seat for seat in voters if world.nodes[seat].rot or world.nodes[seat].is_lost} | {node.id}
-    return node.id in voters and len(harmed) <= (len(voters) - 1) // 2
+    damaged = {voter for voter in voters if world.nodes[voter].rot or world.nodes[voter].is_lost} | {node.id}
+    return node.id in voters and len(damaged) <= (len(voters) - 1) // 2
 
 
 class Snapshot:
@@ -123,7 +123,7 @@ class Snapshot:
         node.lost = node.durable
         node.durable = dict(self._durable)
         node.rot += 1
-        world.cut_by_hand = world.cut_by_hand or world.plan.copies
-        world.unsure.add(node.id)
+        world.file_was_cut = world.file_was_cut or world.plan.copies
+        world.damaged_copies.add(node.id)
         world.trace(node.id, {"event": "restored from a snapshot"})
         node.boot()

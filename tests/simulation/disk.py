@@ -2,7 +2,7 @@
 
 `SimDisk` is the medium; `SimDisk.mount()` gives one process's view of it, which is a `Storage`. Several processes may
 mount the same disk, as the nodes do with the shared directory. The page cache is common to all of them, as on one
-machine. A crash is as unkind as POSIX allows: of what was not synced any subset of 512-byte sectors may be lost, and
+machine. A crash loses as much as POSIX allows: any subset of the unsynced 512-byte sectors may be lost, and
 names that no `fsync_dir` covered may be lost one by one.
 """
 
@@ -32,15 +32,15 @@ class File:
     dirty: set[int] = field(default_factory=set)
     links: int = 1
     failures: int = 0  # how often the kernel failed to write dirty pages back
-    told: bool = True  # whether a descriptor has heard of the latest failure
+    is_reported: bool = True  # whether the latest failure was reported to a descriptor
     locked_by: SimStorage | None = None
 
     def touch(self, start: int, end: int) -> None:
-        """Sectors of [start, end) are no longer as stored."""
+        """Mark the sectors of [start, end) as dirty."""
         self.dirty.update(range(start // SECTOR, -(-end // SECTOR)))
 
     def sync(self) -> None:
-        """The dirty sectors and the size reach the medium; a sector that is clean is not written again."""
+        """Write the dirty sectors and the size to the medium. Clean sectors are not written again."""
         del self.stored[len(self.seen) :]
         self.stored.extend(bytes(len(self.seen) - len(self.stored)))
         for sector in self.dirty:
@@ -49,19 +49,20 @@ class File:
         self.dirty.clear()
 
     def fail_write_back(self) -> None:
-        """The kernel gives up on the dirty pages: they look clean and right, and the medium lacks them (as on Linux)."""
+        """Mark the dirty pages as clean without writing them, as Linux does after a write-back error."""
         self.dirty.clear()
         self.failures += 1
-        self.told = False
+        self.is_reported = False
 
     def crash(self, rng: random.Random) -> None:
-        """Any subset of the dirty sectors reached the medium; a new size did or did not."""
-        grown = self.dirty and any(rng.random() < 0.5 for _ in self.dirty)
+        """Simulate a power loss: keep a random subset of the dirty sectors, and either the old or the new size."""
+        any_written = self.dirty and any(rng.random() < 0.5 for _ in self.dirty)
         size = len(self.seen) if rng.random() < 0.5 else len(self.stored)
         for sector in sorted(self.dirty):
-            if not grown or rng.random() < 0.5:
+            if not any_written or rng.random() < 0.5:
                 continue
-            start, part = sector * SECTOR, self.seen[sector * SECTOR : (sector + 1) * SECTOR]
+            start = sector * SECTOR
+            part = self.seen[sector * SECTOR : (sector + 1) * SECTOR]
             if len(self.stored) < start + len(part):
                 self.stored.extend(bytes(start + len(part) - len(self.stored)))
             self.stored[start : start + len(part)] = part
@@ -70,7 +71,7 @@ class File:
         self.stored.extend(bytes(size - len(self.stored)))
         self.seen[:] = self.stored
         self.dirty.clear()
-        self.told = True
+        self.is_reported = True
 
 
 @dataclass
@@ -99,17 +100,17 @@ class SimDisk:
         self._stored_names: dict[str, File] = {}
         self._pending: list[tuple[str, NameChange]] = []
         self._directories = {"/"}
-        self._numbers = 0
+        self._inode_count = 0
         self._mounts: list[SimStorage] = []
 
     def mount(self) -> SimStorage:
-        """A new process's view."""
+        """Return a new process's view of the disk."""
         storage = SimStorage(self)
         self._mounts.append(storage)
         return storage
 
     def crash(self) -> None:
-        """The machine loses power: every process is gone, and what was not synced is lost in part."""
+        """Simulate a power loss: kill every process, and lose a random part of what was not synced."""
         for storage in list(self._mounts):
             storage.kill()
         for _, change in self._pending:
@@ -122,28 +123,28 @@ class SimDisk:
             file.links = sum(1 for other in self.names.values() if other is file)
 
     def fail(self, kind: str, error: int, *, after: int = 1, times: int = 1, path: str = "") -> Fault:
-        """Arrange for a fault (see `Fault`)."""
+        """Schedule a `Fault` and return it."""
         self.faults.append(Fault(kind, error, after, times, path))
         return self.faults[-1]
 
     def flip(self, path: str, offset: int, bit: int = 0) -> None:
-        """Rot: one bit of the medium changes."""
+        """Flip one bit of a file, on the medium and in the page cache."""
         file = self.names[path]
         for data in (file.seen, file.stored):
             if offset < len(data):
                 data[offset] ^= 1 << bit
 
     def content(self, path: str) -> bytes:
-        """What processes see in the file."""
+        """Return a file's content as processes see it."""
         return bytes(self.names[path].seen)
 
     def fail_write_back(self, path: str) -> None:
-        """The kernel fails to write back what is dirty in a file; the next fsync of each descriptor will say so, once."""
+        """Fail the write-back of a file's dirty pages. The next fsync of each descriptor reports it, once."""
         if path in self.names and self.names[path].dirty:
             self.names[path].fail_write_back()
 
     def put(self, path: str, data: bytes) -> None:
-        """Somebody else writes a whole file, durably."""
+        """Write a whole file durably, as a foreign writer would."""
         file = self.new_file()
         file.seen[:] = data
         file.touch(0, len(data))
@@ -153,24 +154,24 @@ class SimDisk:
         self.sync_names(os.path.dirname(path))
 
     def new_file(self) -> File:
-        """An inode without a name."""
-        self._numbers += 1
-        return File(self._numbers)
+        """Create an inode without a name."""
+        self._inode_count += 1
+        return File(self._inode_count)
 
     def change(self, directory: str, change: NameChange) -> None:
-        """A name changes for all who look; on the medium only after `sync_names`."""
+        """Change a directory entry. Processes see it at once; it is durable only after `sync_names`."""
         change(self.names)
         self._pending.append((directory, change))
 
     def sync_names(self, directory: str) -> None:
-        """The names of one directory reach the medium."""
-        for where, change in self._pending:
-            if where == directory:
+        """Make the entries of one directory durable."""
+        for changed_directory, change in self._pending:
+            if changed_directory == directory:
                 change(self._stored_names)
         self._pending = [item for item in self._pending if item[0] != directory]
 
-    def strike(self, kind: str, path: str) -> bool:
-        """Count a call, raise its fault; whether a write is to be short."""
+    def check_faults(self, kind: str, path: str) -> bool:
+        """Record a call, and raise the error of a fault that is due. Return True if the write must be short."""
         self.calls.append((kind, path))
         for fault in self.faults:
             if fault.kind != kind or fault.path not in path:
@@ -184,7 +185,7 @@ class SimDisk:
         return False
 
     def has_directory(self, path: str) -> bool:
-        """Whether the directory is there; directories are durable at once, so that only files are at stake."""
+        """Return True if the directory exists. Directories are durable at once; only files can be lost."""
         return path in self._directories
 
     def add_directory(self, path: str) -> None:
@@ -194,7 +195,7 @@ class SimDisk:
             path = os.path.dirname(path)
 
     def forget(self, storage: SimStorage) -> None:
-        """A process is gone."""
+        """Remove the mount of a process that ended."""
         if storage in self._mounts:
             self._mounts.remove(storage)
 
@@ -205,20 +206,20 @@ class SimStorage:
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
         self._open: dict[int, tuple[File, str]] = {}
-        self._heard: dict[int, int] = {}  # handle -> the failures of its file that it was told of
-        self._next = 3
+        self._reported_failures: dict[int, int] = {}  # handle -> how many failures of its file were reported to it
+        self._last_handle = 3
         self.broken = False  # this process alone cannot use the disk: its mount is gone
 
     def kill(self) -> None:
-        """kill -9: the handles and locks go, what was written stays in the page cache."""
+        """Close all handles and release the locks, like kill -9. Written data stays in the page cache."""
         for handle in list(self._open):
             self.close(handle)
         self._disk.forget(self)
 
-    def _strike(self, kind: str, path: str) -> bool:
+    def _check_faults(self, kind: str, path: str) -> bool:
         if self.broken:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
-        return self._disk.strike(kind, path)
+        return self._disk.check_faults(kind, path)
 
     @property
     def handles(self) -> int:
@@ -227,38 +228,38 @@ class SimStorage:
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
         """See `Storage`."""
-        self._strike("open", path)
+        self._check_faults("open", path)
         file = self._disk.names.get(path)
         if file is None:
             if not create or not self._disk.has_directory(os.path.dirname(path)):
                 raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
-            made = file = self._disk.new_file()
-            self._disk.change(os.path.dirname(path), lambda names: names.__setitem__(path, made))
+            created = file = self._disk.new_file()
+            self._disk.change(os.path.dirname(path), lambda names: names.__setitem__(path, created))
         elif exclusive:
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
-        self._next += 1
-        self._open[self._next] = (file, path)
-        self._heard[self._next] = file.failures if file.told else file.failures - 1
-        return self._next
+        self._last_handle += 1
+        self._open[self._last_handle] = (file, path)
+        self._reported_failures[self._last_handle] = file.failures if file.is_reported else file.failures - 1
+        return self._last_handle
 
     def close(self, handle: int) -> None:
         """See `Storage`."""
         file, _ = self._open.pop(handle)
-        del self._heard[handle]
+        del self._reported_failures[handle]
         if file.locked_by is self:
             file.locked_by = None
 
     def pread(self, handle: int, size: int, offset: int) -> bytes:
         """See `Storage`."""
         file, path = self._open[handle]
-        self._strike("pread", path)
+        self._check_faults("pread", path)
         self._disk.largest_read = max(self._disk.largest_read, size)
         return bytes(file.seen[offset : offset + size])
 
     def pwrite(self, handle: int, data: Buffer, offset: int) -> int:
         """See `Storage`."""
         file, path = self._open[handle]
-        if self._strike("pwrite", path):
+        if self._check_faults("pwrite", path):
             data = bytes(data)[: max(1, len(data) // 2)]
         if len(file.seen) < offset:
             file.seen.extend(bytes(offset - len(file.seen)))
@@ -271,12 +272,13 @@ class SimStorage:
         file, path = self._open[handle]
         error = errno.EIO
         try:
-            self._strike("fdatasync", path)
+            self._check_faults("fdatasync", path)
         except OSError as failure:
             error = failure.errno or error
             file.fail_write_back()
-        if self._heard[handle] != file.failures:
-            self._heard[handle], file.told = file.failures, True
+        if self._reported_failures[handle] != file.failures:
+            self._reported_failures[handle] = file.failures
+            file.is_reported = True
             raise OSError(error, os.strerror(error), path)
         file.sync()
 
@@ -287,7 +289,7 @@ class SimStorage:
 
     def info_at(self, path: str) -> FileInfo | None:
         """See `Storage`."""
-        self._strike("info_at", path)
+        self._check_faults("info_at", path)
         file = self._disk.names.get(path)
         if file is None:
             return FileInfo(0, (1, 0), 2) if self._disk.has_directory(path) else None
@@ -302,7 +304,7 @@ class SimStorage:
     def truncate(self, handle: int, size: int) -> None:
         """See `Storage`."""
         file, path = self._open[handle]
-        self._strike("truncate", path)
+        self._check_faults("truncate", path)
         file.touch(min(size, len(file.seen)), max(size, len(file.seen)))
         del file.seen[size:]
         file.seen.extend(bytes(size - len(file.seen)))
@@ -310,7 +312,7 @@ class SimStorage:
     def allocate(self, handle: int, size: int) -> None:
         """See `Storage`."""
         file, path = self._open[handle]
-        self._strike("allocate", path)
+        self._check_faults("allocate", path)
         if size <= 0:
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL), path)
         if len(file.seen) < size:
@@ -319,7 +321,7 @@ class SimStorage:
 
     def rename(self, old: str, new: str) -> None:
         """See `Storage`; old and new name change together or not at all."""
-        self._strike("rename", old)
+        self._check_faults("rename", old)
         file = self._disk.names.get(old)
         if file is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), old)
@@ -336,7 +338,7 @@ class SimStorage:
 
     def unlink(self, path: str) -> None:
         """See `Storage`."""
-        self._strike("unlink", path)
+        self._check_faults("unlink", path)
         file = self._disk.names.get(path)
         if file is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
@@ -349,19 +351,19 @@ class SimStorage:
 
     def listdir(self, path: str) -> list[str]:
         """See `Storage`."""
-        self._strike("listdir", path)
+        self._check_faults("listdir", path)
         if not self._disk.has_directory(path):
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
         return sorted(os.path.basename(name) for name in self._disk.names if os.path.dirname(name) == path)
 
     def mkdir(self, path: str) -> None:
         """See `Storage`."""
-        self._strike("mkdir", path)
+        self._check_faults("mkdir", path)
         self._disk.add_directory(path)
 
     def fsync_dir(self, path: str) -> None:
         """See `Storage`."""
-        self._strike("fsync_dir", path)
+        self._check_faults("fsync_dir", path)
         self._disk.sync_names(path)
 
     def lock(self, handle: int) -> bool:
@@ -373,5 +375,5 @@ class SimStorage:
         return True
 
     def nonce(self) -> bytes:
-        """From the disk's own random source."""
+        """Return 16 bytes from the disk's random generator."""
         return self._disk.rng.randbytes(16)

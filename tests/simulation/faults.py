@@ -21,17 +21,19 @@ if TYPE_CHECKING:
 
 
 class FaultMaker:
-    """Draws a fault from the plan's kinds every now and then."""
+    """Injects a random fault of the plan's kinds at random intervals."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._over = False
-        self._kinds = sorted(world.plan.kinds & set(_STRIKES))
+        self._is_over = False
+        self._kinds = sorted(world.plan.kinds & set(_INJECTORS))
 
     def start(self) -> None:
-        """Turn on what lasts for the whole fault phase, then strike again and again."""
+        """Enable the faults that last for the whole fault phase, and start injecting the others."""
         world = self._world
-        network, kinds, rng = world.network, world.plan.kinds, world.rng
+        network = world.network
+        kinds = world.plan.kinds
+        rng = world.rng
         network.loss = rng.choice((0.01, 0.1, 0.3)) if "loss" in kinds else 0.0
         network.extra_delay = rng.choice((5, 50, 400)) * MILLI if "delay" in kinds else 0
         network.duplicate = 0.1 if "duplicate" in kinds else 0.0
@@ -39,7 +41,7 @@ class FaultMaker:
         network.replay = 0.03 if "replay" in kinds else 0.0
         if "narrow" in kinds:
             network.narrow({link: rng.choice((20_000, 100_000, 1_000_000)) for link in sorted(all_links(len(world.nodes)))})
-        for kind in sorted(kinds - set(_STRIKES)):
+        for kind in sorted(kinds - set(_INJECTORS)):
             world.totals.faults[kind] += 1
         for node in world.nodes:
             if "clock" in kinds:
@@ -47,30 +49,30 @@ class FaultMaker:
             if "slow_cpu" in kinds:
                 node.cost = rng.choice((100, 1000, 5000))
             if "die" in kinds and rng.random() < 0.5:
-                node.doom = _doom(world)
+                node.planned_death = _draw_death(world)
             if "freeze" in kinds and rng.random() < 0.5:
-                node.pause_at = _pause_in_a_call(world)
-        self._next()
+                node.planned_freeze = _draw_freeze(world)
+        self._inject_next()
 
     def heal_all(self) -> None:
-        """Everything works from here on."""
+        """Stop injecting faults, end the active ones, and restart the nodes that are down."""
         world = self._world
-        self._over = True
+        self._is_over = True
         network = world.network
         network.loss = network.duplicate = network.reorder = network.replay = 0.0
         network.extra_delay = 0
         network.heal()
         network.narrow({})
         for client in world.clients:
-            if client.most == ENDLESS:
-                client.most = client.next - 1
+            if client.message_limit == ENDLESS:
+                client.message_limit = client.next - 1
         world.shared.faults.clear()
         for node in world.nodes:
             node.disk.faults.clear()
-            node.doom = node.pause_at = None
+            node.planned_death = node.planned_freeze = None
             node.slow_until = node.cost = 0
             if node.core is not None:
-                node.storage.doom = node.storage.pause = None
+                node.storage.planned_death = node.storage.pause = None
                 node.storage.break_mount(False)
             node.pause(False)
             node.boot()
@@ -78,18 +80,19 @@ class FaultMaker:
                 if other is not node and node.core is not None:
                     node.link(other.id, True)
 
-    def _next(self) -> None:
-        if self._over or not self._kinds:
+    def _inject_next(self) -> None:
+        if self._is_over or not self._kinds:
             return
-        world, rng = self._world, self._world.rng
+        world = self._world
+        rng = self._world.rng
         kind = rng.choice(self._kinds)
         node = rng.choice(world.nodes)
         if rng.random() < 0.3:
             node = self._leader() or node
         world.trace(node.id, {"event": "fault", "kind": kind, "term": 0})
         world.totals.faults[kind] += 1
-        _STRIKES[kind](world, node)
-        world.after(rng.randint(1, world.plan.fault_every), self._next)
+        _INJECTORS[kind](world, node)
+        world.after(rng.randint(1, world.plan.fault_every), self._inject_next)
 
     def _leader(self) -> SimNode | None:
         leaders = [node for node in self._world.nodes if node.core is not None and node.core.state.leads]
@@ -104,25 +107,27 @@ def _kill(world: World, node: SimNode) -> None:
     world.after(world.rng.randint(1, 2000) * MILLI, node.boot)
 
 
-def _die_for_good(world: World, node: SimNode) -> None:
-    """Nobody starts the process again, on a minority of the nodes."""
+def _kill_permanently(world: World, node: SimNode) -> None:
+    """Kill the process permanently, if the dead nodes remain a minority."""
     if sum(other.is_dead for other in world.nodes) < (world.plan.nodes - 1) // 2:
         node.kill()
         node.is_dead = True
 
 
-def _die(world: World, node: SimNode) -> None:
-    """The process dies in the middle of a call to its disk, in its work or while it starts."""
+def _die_in_disk_call(world: World, node: SimNode) -> None:
+    """Make the process die in a disk call, while it runs or during its next start."""
     if node.core is not None and world.rng.random() < 0.7:
-        node.storage.doom = _doom(world)
+        node.storage.planned_death = _draw_death(world)
         return
-    node.doom = _doom(world)
+    node.planned_death = _draw_death(world)
     _kill(world, node)
 
 
-def _doom(world: World) -> Doom:
+def _draw_death(world: World) -> Doom:
     rng = world.rng
-    return Doom(rng.choice((*CALLS, "any", "any", "pwrite", "fdatasync")), rng.choice((0, 0, 1, 2, 5, 20)), rng.choice(STAGES))
+    kind = rng.choice((*CALLS, "any", "any", "pwrite", "fdatasync"))
+    calls = rng.choice((0, 0, 1, 2, 5, 20))
+    return Doom(kind, calls, rng.choice(STAGES))
 
 
 def _crash(world: World, node: SimNode) -> None:
@@ -130,8 +135,8 @@ def _crash(world: World, node: SimNode) -> None:
     world.after(world.rng.randint(1, 2000) * MILLI, node.boot)
 
 
-def _power(world: World, _: SimNode) -> None:
-    """All machines lose power at once, the one with the shared file too."""
+def _lose_power(world: World, _: SimNode) -> None:
+    """Cut the power of all machines at once, including the one with the shared file."""
     for node in world.nodes:
         node.crash()
         world.after(world.rng.randint(1, 1000) * MILLI, node.boot)
@@ -147,19 +152,19 @@ def _pause(world: World, node: SimNode) -> None:
 
 
 def _freeze(world: World, node: SimNode) -> None:
-    """SIGSTOP in the middle of a step, between two calls to the disk or between a call and its result."""
+    """Pause the process in the middle of a step: between two disk calls, or between a call and its result."""
     if node.core is not None:
-        node.storage.pause = _pause_in_a_call(world)
+        node.storage.pause = _draw_freeze(world)
 
 
-def _pause_in_a_call(world: World) -> Freeze:
+def _draw_freeze(world: World) -> Freeze:
     rng = world.rng
     kind = rng.choice(("any", "pread", "pwrite", "info_at", "fdatasync"))
     return Freeze(kind, rng.choice((0, 0, 1, 2, 5, 20)), rng.randint(10, 3000) * MILLI, after=rng.random() < 0.5)
 
 
-def _clock(world: World, node: SimNode) -> None:
-    """A jump forward, or back: the core's time stands still then."""
+def _jump_clock(world: World, node: SimNode) -> None:
+    """Make the clock jump. After a jump back, the core's time stands still until the clock catches up."""
     node.skew += world.rng.choice((-2, -1, 1, 2, 30)) * SECOND // 2
 
 
@@ -167,14 +172,14 @@ def _clock(world: World, node: SimNode) -> None:
 
 
 def _partition(world: World, _: SimNode) -> None:
-    """Any shape."""
+    """Partition the network in a random shape."""
     shape, links = draw_cut(len(world.nodes), world.rng)
     world.totals.shapes[shape] += 1
     world.trace(-1, {"event": "partition", "shape": shape, "cut": sorted(links)})
     _heal_later(world, world.network.cut(links))
 
 
-def _one_way(world: World, node: SimNode) -> None:
+def _cut_one_way(world: World, node: SimNode) -> None:
     other = world.rng.choice(world.nodes)
     _heal_later(world, world.network.cut({(node.id, other.id)}))
 
@@ -190,35 +195,35 @@ def _reconnect(world: World, node: SimNode) -> None:
 # --- disks ---
 
 
-def _some_disk(world: World, node: SimNode) -> SimDisk:
+def _draw_disk(world: World, node: SimNode) -> SimDisk:
     return world.rng.choice((node.disk, world.shared))
 
 
 def _disk_error(world: World, node: SimNode) -> None:
     kind = world.rng.choice(("pwrite", "fdatasync", "pwrite", "fdatasync", "open", "pread", "rename", "allocate", "fsync_dir"))
-    _some_disk(world, node).fail(kind, errno.EIO, after=world.rng.choice((1, 1, 2, 5)))
+    _draw_disk(world, node).fail(kind, errno.EIO, after=world.rng.choice((1, 1, 2, 5)))
 
 
 def _disk_full(world: World, node: SimNode) -> None:
     kind = world.rng.choice(("pwrite", "pwrite", "allocate"))
-    _for_a_while(world, _some_disk(world, node), kind, errno.ENOSPC)
+    _fail_for_a_while(world, _draw_disk(world, node), kind, errno.ENOSPC)
 
 
-def _write_back(world: World, node: SimNode) -> None:
-    """The kernel cannot write the file back, once or for a while; each descriptor is told once a failure."""
-    disk, path = world.place(node.id)
+def _fail_write_back(world: World, node: SimNode) -> None:
+    """Make the kernel fail to write the file back, once or for a while. Each descriptor sees each failure once."""
+    disk, path = world.file_location(node.id)
     disk.fail_write_back(path)
     if world.rng.random() < 0.5:
-        _for_a_while(world, disk, "fdatasync", errno.EIO)
+        _fail_for_a_while(world, disk, "fdatasync", errno.EIO)
 
 
-def _for_a_while(world: World, disk: SimDisk, kind: str, error: int) -> None:
+def _fail_for_a_while(world: World, disk: SimDisk, kind: str, error: int) -> None:
     fault = disk.fail(kind, error, times=1 << 30)
     world.after(world.rng.randint(10, 5000) * MILLI, lambda: setattr(fault, "times", 0))
 
 
-def _mount(world: World, node: SimNode) -> None:
-    """One node loses the shared directory for a while."""
+def _break_mount(world: World, node: SimNode) -> None:
+    """Take the shared directory away from one node for a while."""
     if node.core is not None:
         disk = node.storage
         disk.break_mount(True)
@@ -226,19 +231,19 @@ def _mount(world: World, node: SimNode) -> None:
 
 
 def _torn_write(world: World, node: SimNode) -> None:
-    """Short writes; the rest is the node's to write. (No kernel cuts the few bytes of a watermark in two.)"""
-    _some_disk(world, node).fail("pwrite", 0, times=3, path=world.rng.choice((".log", "output.txt", "/state")))
+    """Cause short writes, which the node must complete. The watermark is exempt: no kernel splits so few bytes."""
+    _draw_disk(world, node).fail("pwrite", 0, times=3, path=world.rng.choice((".log", "output.txt", "/state")))
 
 
-def _fsync_slow(world: World, node: SimNode) -> None:
+def _slow_down_fsync(world: World, node: SimNode) -> None:
     node.slow_until = world.now + world.rng.randint(100, 3000) * MILLI
 
 
-def _rot(world: World, node: SimNode) -> None:
-    """A bit of a stopped node's disk flips; on a minority of the nodes, so that a majority is intact."""
+def _flip_bit(world: World, node: SimNode) -> None:
+    """Stop a node and flip a bit on its disk, if a majority of the voters stays intact."""
     voters = world.truth.voters(world, len(world.truth.rounds))
-    harmed = {seat for seat in voters if world.nodes[seat].rot or world.nodes[seat].is_lost} | {node.id}
-    if len(harmed) > (len(voters) - 1) // 2:
+    damaged = {voter for voter in voters if world.nodes[voter].rot or world.nodes[voter].is_lost} | {node.id}
+    if len(damaged) > (len(voters) - 1) // 2:
         return
     if MEMBERS in world.plan.kinds and (node.id not in voters or not is_calm(world)):
         return
@@ -247,45 +252,47 @@ def _rot(world: World, node: SimNode) -> None:
         node.rot += 1
 
 
-# --- the shared file, by somebody else's hand ---
+# --- changes to the output file from outside ---
 
 
 def _is_between_calls(world: World) -> bool:
-    """Whether a node is paused between its look at the file's size and its write: nobody can see a cut that comes just then."""
+    """Return True if a node may be paused between checking the file's size and writing, when it cannot detect a cut."""
     return any(node.frozen for node in world.nodes)
 
 
 def _can_be_repaired(world: World, node: SimNode) -> bool:
-    """Where journals are compacted, the copies are all there is: only one is harmed, and only where no disk gets lost."""
+    """Return True if the cluster could repair this node's file. With compaction, only node 0's, and only if no disk is lost."""
     plan = world.plan
     is_spare = node.id == 0 and plan.nodes > 1 and not plan.kinds & {MEMBERS, DEAD, VANISH}
     return (plan.keep == "all" or is_spare) and not _is_between_calls(world)
 
 
-def _file_cut(world: World, node: SimNode) -> None:
-    """Somebody deletes the tail of the file; or changes a byte of a copy, or appends to it."""
+def _damage_file(world: World, node: SimNode) -> None:
+    """Truncate the file. If it is a node's own copy, possibly change a byte or append to it instead."""
     file = world.file_of(node.id)
     if file is not None and file.seen and _can_be_repaired(world, node):
-        world.cut_by_hand = True
+        world.file_was_cut = True
         keep = world.rng.randrange(len(file.seen))
-        harm = world.rng.choice(("cut", "change", "append")) if world.plan.copies else "cut"
-        if harm == "cut":
+        damage = "cut"
+        if world.plan.copies:
+            damage = world.rng.choice(("cut", "change", "append"))
+        if damage == "cut":
             del file.seen[keep:]
         else:
-            world.unsure.add(node.id)
-        if harm == "change":
+            world.damaged_copies.add(node.id)
+        if damage == "change":
             file.seen[keep] ^= 1
-        if harm == "append":
+        if damage == "append":
             keep = len(file.seen)
             file.seen += b"my diary\n"
         file.touch(keep, keep + 1)
 
 
-def _file_gone(world: World, node: SimNode) -> None:
-    """Somebody removes the file."""
-    disk, path = world.place(node.id)
+def _remove_file(world: World, node: SimNode) -> None:
+    """Remove the file."""
+    disk, path = world.file_location(node.id)
     if path in disk.names and _can_be_repaired(world, node):
-        world.cut_by_hand = True
+        world.file_was_cut = True
         storage = disk.mount()
         disk.faults.clear()
         storage.unlink(path)
@@ -293,29 +300,29 @@ def _file_gone(world: World, node: SimNode) -> None:
         storage.kill()
 
 
-_STRIKES: dict[str, Callable[[World, SimNode], None]] = {
-    "clock": _clock,
+_INJECTORS: dict[str, Callable[[World, SimNode], None]] = {
+    "clock": _jump_clock,
     "crash": _crash,
-    "die": _die,
+    "die": _die_in_disk_call,
     "disk_error": _disk_error,
     "disk_full": _disk_full,
-    "file_cut": _file_cut,
-    "file_gone": _file_gone,
+    "file_cut": _damage_file,
+    "file_gone": _remove_file,
     "freeze": _freeze,
-    "fsync_slow": _fsync_slow,
+    "fsync_slow": _slow_down_fsync,
     "kill": _kill,
     "members": change_members,
-    "mount": _mount,
+    "mount": _break_mount,
     "old_damage": damage_old_data,
-    "one_way": _one_way,
+    "one_way": _cut_one_way,
     "partition": _partition,
     "pause": _pause,
-    "power": _power,
+    "power": _lose_power,
     "reconnect": _reconnect,
     "rollback": roll_back_later,
-    "rot": _rot,
+    "rot": _flip_bit,
     "torn_write": _torn_write,
-    "dead": _die_for_good,
+    "dead": _kill_permanently,
     "vanish": lose_a_disk_unnoticed,
-    "write_back": _write_back,
+    "write_back": _fail_write_back,
 }

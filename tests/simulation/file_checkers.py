@@ -15,32 +15,36 @@ if TYPE_CHECKING:
 
 
 def first_difference(left: bytes | bytearray, right: bytes | bytearray) -> int:
-    """Where two byte strings part."""
-    return next((at for at, (a, b) in enumerate(zip(left, right, strict=False)) if a != b), min(len(left), len(right)))
+    """Return the first offset at which two byte strings differ."""
+    for offset, (left_byte, right_byte) in enumerate(zip(left, right, strict=False)):
+        if left_byte != right_byte:
+            return offset
+    return min(len(left), len(right))
 
 
 class FileFollowsLog(Checker):
-    """Promises 3, 4 and 6, rules 39 and 41: each write puts decided bytes at their place and leaves no hole."""
+    """Each write puts decided bytes at their offset and leaves no hole (promises 3, 4 and 6, invariants 39 and 41)."""
 
     def on_write(self, world: World, node: SimNode, start: int, data: bytes) -> None:
         if world.truth.file[start : start + len(data)] != data:
             raise Violation(self, f"node {node.id} wrote at {start} what is not decided there: {data[:60]!r}")
         if start > (size := world.file_size(node.id)):
-            raise Violation(self, f"node {node.id} wrote at {start}, behind the end {size}")
+            raise Violation(self, f"node {node.id} wrote at {start}, beyond the end {size}")
 
     def at_end(self, world: World) -> None:
-        for node in world.complete:
+        for node in world.member_file_owners:
             found = world.content(node)
             if found != world.truth.file:
-                at, sizes = first_difference(found, world.truth.file), f"{len(found)} of {len(world.truth.file)} bytes"
-                raise Violation(self, f"the file of node {node} differs from the log at byte {at} ({sizes})")
+                offset = first_difference(found, world.truth.file)
+                sizes = f"{len(found)} of {len(world.truth.file)} bytes"
+                raise Violation(self, f"the file of node {node} differs from the log at byte {offset} ({sizes})")
 
 
 class AlwaysAPrefix(Checker):
     """Promise 7, as a reader sees it at random moments: a prefix of what was decided, and never less than before.
 
     After a loss of power the file may lack what was not synced, until a leader of a newer term has repaired it, which it
-    does before it grants anything. Where somebody has cut the file, it may be shorter, but a prefix still.
+    does before it grants anything. A file that was truncated from outside may be shorter, but is still a prefix.
     """
 
     def __init__(self) -> None:
@@ -53,29 +57,33 @@ class AlwaysAPrefix(Checker):
         if world.power_lost and self.before is None:
             self.before = self.newest
         if self.before is not None and event["event"] == "grant" and event["term"] > self.before:
-            self.before, world.power_lost, self.longest = None, False, {}
+            self.before = None
+            world.power_lost = False
+            self.longest = {}
 
     def on_read(self, world: World, content: bytes, node: NodeId) -> None:
         if world.power_lost:
             return
-        if world.plan.copies and node in world.unsure:
+        if world.plan.copies and node in world.damaged_copies:
             if world.truth.file.startswith(content):
-                world.unsure.discard(node)
+                world.damaged_copies.discard(node)
                 self.longest[node] = len(content)
             return
         if not world.truth.file.startswith(content):
-            at = first_difference(content, world.truth.file)
-            raise Violation(self, f"at {at} of {len(content)} a reader sees what is not decided: {content[at : at + 50]!r}")
+            offset = first_difference(content, world.truth.file)
+            raise Violation(
+                self, f"at {offset} of {len(content)} a reader sees what is not decided: {content[offset : offset + 50]!r}"
+            )
         longest = self.longest.get(node, 0)
-        if len(content) < longest and not world.cut_by_hand:
+        if len(content) < longest and not world.file_was_cut:
             raise Violation(self, f"a reader sees {len(content)} bytes after it had seen {longest}")
         self.longest[node] = len(content)
 
 
 class OneWriter(Checker):
-    """Promise 6, rule 42: the permission is one token. Its turns are written one after the other, each by one node.
+    """Promise 6, invariant 42: the permission is one token. Its turns are written one after the other, each by one node.
 
-    Within an attempt the turns go on without a step left out; a new attempt starts no further than the old ones came. A
+    Within an attempt no turn is skipped, and a new attempt starts no further than the earlier ones got. A
     turn may be written again (a grant that came twice, over a restart), but by the same node.
     """
 
@@ -98,27 +106,28 @@ class OneWriter(Checker):
 
 
 class WrittenIsTrue(Checker):
-    """Promise 1: what a node takes for written is in the file. Rule 44: what it takes for fsynced survives any crash."""
+    """What a node considers written is in the file (promise 1). What it considers fsynced survives a crash (invariant 44)."""
 
     def __init__(self) -> None:
-        self.synced: dict[tuple[NodeId, int], int] = {}  # the last round that was compared, by node and life
+        self.synced: dict[tuple[NodeId, int], int] = {}  # (node, start) -> the last round that was compared
 
     def on_written(self, world: World, node: SimNode, written: int, synced: int) -> None:
         truth = world.truth
         if max(written, synced) > len(truth.rounds):
-            raise Violation(self, f"node {node.id} takes round {max(written, synced)} of {len(truth.rounds)} for written")
-        if world.cut_by_hand or world.power_lost:
+            raise Violation(self, f"node {node.id} considers round {max(written, synced)} of {len(truth.rounds)} written")
+        if world.file_was_cut or world.power_lost:
             return
         if (size := world.file_size(node.id)) < truth.ends[written]:
-            raise Violation(self, f"node {node.id} takes round {written} for written, but the file has {size} bytes")
-        start, end = truth.ends[self.synced.get((node.id, node.starts), 0)], truth.ends[synced]
+            raise Violation(self, f"node {node.id} considers round {written} written, but the file has {size} bytes")
+        start = truth.ends[self.synced.get((node.id, node.starts), 0)]
+        end = truth.ends[synced]
         self.synced[node.id, node.starts] = synced
         if not world.stored(start, end, node.id) == truth.file[start:end]:
-            raise Violation(self, f"node {node.id} takes round {synced} for fsynced, but the disk has less")
+            raise Violation(self, f"node {node.id} considers round {synced} fsynced, but the disk has less")
 
 
 class ByPermission(Checker):
-    """Rule 71: only the leader, and whoever has a turn, write what no copy has had so far."""
+    """Only the leader, or a node that has a turn, writes bytes that no copy has had yet (invariant 71)."""
 
     def __init__(self) -> None:
         self.furthest = 0
@@ -138,5 +147,5 @@ class ByPermission(Checker):
 
 
 def file_checkers() -> list[Checker]:
-    """One of each; `OnlyWrites` (rule 40) is held by `World.forbidden`."""
+    """Return the checkers of this module. `World.forbidden` checks `OnlyWrites` (invariant 40)."""
     return [FileFollowsLog(), AlwaysAPrefix(), OneWriter(), WrittenIsTrue(), ByPermission()]

@@ -1,4 +1,4 @@
-"""Checkers of what nodes say about themselves (rules 99, 104 and 106)."""
+"""Checkers of what nodes say about themselves (invariants 99, 104 and 106)."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ TOO_LONG = 5 * SECOND
 
 
 class HealthIsTrue(Checker):
-    """Rule 99: a node that has new messages and says for seconds that it is healthy acknowledges one of them."""
+    """A node that has waiting messages and reports itself healthy for seconds acknowledges one of them (invariant 99)."""
 
     def __init__(self):
         self.healthy_for = Counter()  # by node: since the last acknowledgement, while messages were waiting
         self.looked_at = {}
 
-    def on_ack(self, world, line, session, seq, round_, offset):
-        del self.healthy_for[line.node]
+    def on_ack(self, world, connection, session, seq, round_, offset):
+        del self.healthy_for[connection.node]
 
     def on_read(self, world, content, node):
         if node == 0:  # once for all copies
-            for each in world.nodes:
-                self._look(world, each)
+            for process in world.nodes:
+                self._check_node(world, process)
 
-    def _look(self, world, node):
+    def _check_node(self, world, node):
         if node.core is None or not node.state.intake.count or not health_of(node.state)[0]:
             del self.healthy_for[node.id]
             self.looked_at.pop(node.id, None)
@@ -42,7 +42,7 @@ class HealthIsTrue(Checker):
 
 
 class NoFalseAlarm(Checker):
-    """Rule 104: a node reports damage in its journal or its checkpoints only if its disk was harmed."""
+    """A node reports damage in its journal or checkpoints only if its disk was damaged (invariant 104)."""
 
     def on_trace(self, world, node, event):
         is_harmed = node.rot or world.plan.kinds & {"disk_error"} or not world.plan.kinds  # scenarios harm disks themselves
@@ -51,7 +51,7 @@ class NoFalseAlarm(Checker):
 
 
 class EveryRequestIsAnswered(Checker):
-    """Rule 106: whatever a client has sent to a process that still runs gets an answer."""
+    """Every request to a process that is still running gets an answer (invariant 106)."""
 
     def __init__(self):
         self.messages = {}  # by node: connection, session and number of each
@@ -67,14 +67,14 @@ class EveryRequestIsAnswered(Checker):
         elif isinstance(request, Submitted) and type(request.client) is Line:
             self.messages[node.id] |= {(request.client, message.session, message.seq) for message in request.messages}
 
-    def on_ack(self, world, line, session, seq, round_, offset):
-        self.messages[line.node].discard((line, session, seq))
+    def on_ack(self, world, connection, session, seq, round_, offset):
+        self.messages[connection.node].discard((connection, session, seq))
 
-    def on_refused(self, world, line, session, seq, code):
-        self.messages[line.node].discard((line, session, seq))
+    def on_refused(self, world, connection, session, seq, code):
+        self.messages[connection.node].discard((connection, session, seq))
 
-    def on_told(self, world, line, session, last):
-        self.questions[line.node] -= 1
+    def on_last_seq(self, world, connection, session, last):
+        self.questions[connection.node] -= 1
 
     def unanswered(self, world):
         running = [node.id for node in world.nodes if node.core is not None]
@@ -92,5 +92,5 @@ class EveryRequestIsAnswered(Checker):
 
 
 def health_checkers():
-    """One of each."""
+    """Return the checkers of this module."""
     return [HealthIsTrue(), NoFalseAlarm(), EveryRequestIsAnswered()]

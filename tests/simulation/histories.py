@@ -1,4 +1,4 @@
-"""What real clusters have died of, as schedules: each needs several faults in one order, which dice hardly ever throw."""
+"""Scripted failures seen in real clusters. Each needs several faults in an order that random runs hardly ever produce."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ if TYPE_CHECKING:
 
 
 def plan(seed: int, history: str) -> Plan:
-    """The cluster that a history needs."""
-    return Plan.calm(seed, history=history, **_NEEDS.get(history, {}))
+    """Return the plan for a history."""
+    return Plan.calm(seed, history=history, **_PLAN_CHANGES.get(history, {}))
 
 
 def play(world: World) -> None:
-    """Let the plan's history happen.
+    """Run the script of the plan's history.
 
-    Raises: Violation, also where the nodes do not play their parts.
+    Raises: Violation, also if the nodes do not reach the states that the script needs.
     """
     HISTORIES.get(world.plan.history, two_leaders.play)(world)
 
 
 def _lose_a_disk(world: World) -> None:
-    """One host is off while the others decide; then one of them loses its disk, and the other one restarts (rule 84)."""
+    """One host is off while the others decide; then one of them loses its disk, and the other one restarts (invariant 84)."""
     leader, absent, unlucky = settled(world)
     absent.kill()
     acked = world.totals.acked
@@ -49,34 +49,35 @@ def _lose_a_disk(world: World) -> None:
 
 
 def _hand_over_to_a_frozen_node(world: World) -> None:
-    """The successor freezes when it is told to stand; it wakes seconds later, and the leader has gone on (rule 83)."""
-    leader, heir, _ = settled(world)
+    """Pause the successor when it is told to take over. When it resumes seconds later, the leader stays (invariant 83)."""
+    leader, successor, _ = settled(world)
     term = leader.state.term
 
     def freeze(link: Link, message: PeerMessage) -> bool:
         if isinstance(message, TakeOver):
-            heir.pause(True)
+            successor.pause(True)
         return False
 
     world.network.lose = freeze
-    leader.later(HandOver(heir.id))
-    until(world, lambda: heir.paused, "leadership is handed over")
+    leader.later(HandOver(successor.id))
+    until(world, lambda: successor.paused, "leadership is handed over")
     let_pass(world, 3 * SECOND)
-    heir.pause(False)
+    successor.pause(False)
     let_pass(world, SECOND)
     if not leader.state.leads or leader.state.term != term:
         raise Violation("History", "a successor that woke up too late has deposed a healthy leader")
 
 
 def _shrink_while_another_recovers(world: World) -> None:
-    """One voter of three recovers from a damaged journal, and the other one is removed; then the leader restarts (rule 81)."""
+    """Of three voters, one recovers from a damaged journal and one is removed; then the leader restarts (invariant 81)."""
     leader, damaged, leaver = settled(world)
     damaged.kill()
     flip_first_frame(damaged)
     world.network.lose = lambda link, message: link[1] == damaged.id and isinstance(message, Ballot) and bool(message.rounds)
     damaged.boot()
     until(world, lambda: any(node.state.leads for node in (leader, leaver)) and damaged.state.recovering, "one recovers")
-    leader, leaver = (leader, leaver) if leader.state.leads else (leaver, leader)
+    if not leader.state.leads:
+        leader, leaver = leaver, leader
     let_pass(world, SECOND)
     leader.later(RemoveMember(leaver.id))
     let_pass(world, SECOND)
@@ -91,4 +92,4 @@ HISTORIES: dict[str, Callable[[World], None]] = {
     "a frozen successor": _hand_over_to_a_frozen_node,
     "a shrink during a recovery": _shrink_while_another_recovers,
 }
-_NEEDS: dict[str, dict[str, Any]] = {"a lost disk": {"copies": True, "kinds": frozenset({VANISH})}}
+_PLAN_CHANGES: dict[str, dict[str, Any]] = {"a lost disk": {"copies": True, "kinds": frozenset({VANISH})}}

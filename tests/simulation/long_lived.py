@@ -1,4 +1,4 @@
-"""A simulated cluster with a checkpoint every kilobyte, which a test leads step by step while all checkers watch."""
+"""A simulated cluster with a checkpoint every kilobyte, which a test drives step by step with all checkers active."""
 
 from __future__ import annotations
 
@@ -29,23 +29,23 @@ class LongLived(World):
         assert condition(), "\n".join(list(self.lines)[-20:])
 
     def write(self, count, client=0):
-        """Have messages acknowledged, and leave time for what follows from them."""
+        """Send messages, wait until they are acknowledged, and leave time for background work."""
         more(self.clients[client], count)
         self.until(lambda: self.clients[client].finished)
         self.wait(3 * SECOND)
 
     def leave_behind(self, node):
-        """Kill a node, and go on until nobody has the rounds that it lacks."""
+        """Kill a node, and write until all others have compacted the rounds that it lacks."""
         last = node.state.log.last.index
         node.kill()
         self.write(40)
         self.until(lambda: all(other.state.log.base.index > last + 1 for other in self.nodes if other.core and other.is_member))
 
     def repeat(self, node, session, seqs, text=None):
-        """Send old messages again, or another text under their numbers; returns the list that the answers will be in."""
-        line = Repeater(self.clients[0], node.id)
-        line.send([message_of(node.id, session, seq, 7, text or self.texts[session, seq][1]) for seq in seqs])
-        return line.answers
+        """Resend old messages, or another text with their numbers. Return the list that will receive the answers."""
+        connection = Repeater(self.clients[0], node.id)
+        connection.send([message_of(node.id, session, seq, 7, text or self.texts[session, seq][1]) for seq in seqs])
+        return connection.answers
 
     def end(self):
         self.until(self.settled)
@@ -65,7 +65,7 @@ class Repeater(Line):
 
 
 def files(node, ending=""):
-    """The files in a node's journal directory."""
+    """Return the files in a node's journal directory."""
     return sorted(name for name in node.disk.names if name.startswith("/data/journal/") and name.endswith(ending))
 
 

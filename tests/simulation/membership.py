@@ -1,4 +1,4 @@
-"""An operator who adds, removes and replaces members at random, and hands over leadership, beside all other faults."""
+"""A simulated operator who adds, removes and replaces members and transfers leadership at random, among the other faults."""
 
 from __future__ import annotations
 
@@ -20,63 +20,63 @@ def change_members(world: World, _: SimNode) -> None:
     leader = next((node for node in world.nodes if node.core is not None and node.core.state.leads), None)
     if leader is None:
         return
-    seats = [member.seat for member in leader.state.members]
+    member_ids = [member.seat for member in leader.state.members]
     lost = [node for node in world.nodes if node.is_lost]
-    free = [node for node in world.nodes if node.id not in seats]
-    wishes: list[AddMember | RemoveMember | HandOver] = [HandOver(world.rng.choice(seats))]
-    if lost and lost[0].id in seats:  # a node without its disk is replaced before anything else
-        wishes += [RemoveMember(lost[0].id, KEY)] * 4
+    free = [node for node in world.nodes if node.id not in member_ids]
+    requests: list[AddMember | RemoveMember | HandOver] = [HandOver(world.rng.choice(member_ids))]
+    if lost and lost[0].id in member_ids:  # a node without its disk is replaced before anything else
+        requests += [RemoveMember(lost[0].id, KEY)] * 4
     elif free:
-        wishes += [AddMember(node.id, f"node:{node.id}") for node in (lost or free)]
+        requests += [AddMember(node.id, f"node:{node.id}") for node in (lost or free)]
     if not lost:
-        wishes += [RemoveMember(seat, KEY) for seat in seats if _leaves_a_sound_journal(world, seat)]
-    wish = world.rng.choice(wishes)
-    if objection(leader.state, wish):
+        requests += [RemoveMember(node_id, KEY) for node_id in member_ids if _leaves_intact_journal(world, node_id)]
+    request = world.rng.choice(requests)
+    if objection(leader.state, request):
         _lose_a_disk(world)
         return
-    if isinstance(wish, AddMember) and not _empty(world, wish.seat):
+    if isinstance(request, AddMember) and not _wipe_disk(world, request.seat):
         return
-    world.totals.changes[type(wish).__name__] += 1
-    world.trace(leader.id, {"event": "wish", "what": type(wish).__name__, "seat": wish.seat})
-    leader.later(wish)
+    world.totals.changes[type(request).__name__] += 1
+    world.trace(leader.id, {"event": "wish", "what": type(request).__name__, "seat": request.seat})
+    leader.later(request)
 
 
-def _leaves_a_sound_journal(world: World, leaver: int) -> bool:
-    """Whether another voter has all old rounds. Nobody can know of damage that has not been found yet."""
+def _leaves_intact_journal(world: World, leaver: int) -> bool:
+    """Return True if another voter has all old rounds. The cluster cannot know of damage that it has not found yet."""
     voters = world.truth.voters(world, len(world.truth.rounds))
     is_any_damaged = any(node.has_old_damage for node in world.nodes)
-    return not is_any_damaged or any(not world.nodes[seat].has_old_damage for seat in voters if seat != leaver)
+    return not is_any_damaged or any(not world.nodes[node_id].has_old_damage for node_id in voters if node_id != leaver)
 
 
 def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
-    """A member's disk vanishes, the mark of its journal too, and its node starts as if the cluster had never begun.
+    """Lose a member's disk and its journal's marker file, so that the node starts as if the cluster were new.
 
-    All others know its journal, for else nobody could tell the new one from a first member that has come late (rule 84).
+    All others must know its journal, or they could not tell the new one from an initial member that is late (invariant 84).
     The only first member would be a majority by itself, and begin a new cluster (docs/RELIABILITY.md).
     """
     voters = world.truth.voters(world, len(world.truth.rounds))
-    others = [world.nodes[seat] for seat in voters if seat != node.id]
+    others = [world.nodes[node_id] for node_id in voters if node_id != node.id]
     if node.id not in voters or len(others) < 2 or any(other.is_lost for other in world.nodes) or not is_calm(world):
         return
     if world.plan.nodes == 1 and node.id == 0:
         return
     lists = world.truth.lists or [(1, ())]  # without one, no message may be decided yet
-    named = next((index for index, members in lists if not members or _names(members, node)), 0)
+    named = next((index for index, members in lists if not members or _lists_node(members, node)), 0)
     if world.truth.file and named and all(other.durable.get(named) == world.truth.rounds[named - 1].digest for other in others):
         world.totals.changes["unnoticed loss"] += 1
         node.lose_disk(is_known=False)
         world.after(world.rng.randint(1, 500_000), node.boot)
 
 
-def _names(members: tuple[Member, ...], node: SimNode) -> bool:
-    return node.core is not None and (node.id, node.state.seat.journal) in [(each.seat, each.journal) for each in members]
+def _lists_node(members: tuple[Member, ...], node: SimNode) -> bool:
+    return node.core is not None and (node.id, node.state.seat.journal) in [(member.seat, member.journal) for member in members]
 
 
 def is_calm(world: World) -> bool:
-    """Whether nobody holds a list of members that is not decided, or may be about to make one."""
+    """Return True if no node has an undecided member list, or may be about to create one."""
     listed = world.truth.lists[-1][0] if world.truth.lists else 0
     for node in world.nodes:
-        if node.core is None or node.state.log.listed > listed or node.has_in_inbox(RemoveMember):
+        if node.core is None or node.state.log.listed > listed or node.has_queued(RemoveMember):
             return False
         role = node.state.role
         if getattr(role, "change", None) is not None or getattr(role, "is_pausing", False):
@@ -84,9 +84,9 @@ def is_calm(world: World) -> bool:
     return True
 
 
-def _empty(world: World, seat: int) -> bool:
-    """A node joins with an empty disk; whether it has one now."""
-    node = world.nodes[seat]
+def _wipe_disk(world: World, node_id: int) -> bool:
+    """Give a joining node an empty disk. Return False if that is not safe now."""
+    node = world.nodes[node_id]
     if node.was_member:  # also one that nobody has replaced since its disk vanished
         if not is_calm(world):
             return False
@@ -96,12 +96,12 @@ def _empty(world: World, seat: int) -> bool:
 
 
 def _lose_a_disk(world: World) -> None:
-    """One member's disk is gone for good, at most one at a time, and only where the others are a majority without it."""
+    """Lose one member's disk permanently: at most one at a time, and only if the others are a majority."""
     voters = world.truth.voters(world, len(world.truth.rounds))
     if len(voters) < 3 or any(node.is_lost for node in world.nodes) or not is_calm(world):
         return
     node = world.nodes[world.rng.choice(voters)]
-    if not _leaves_a_sound_journal(world, node.id):
+    if not _leaves_intact_journal(world, node.id):
         return
     world.totals.changes["lost disk"] += 1
     node.lose_disk()

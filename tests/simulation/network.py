@@ -26,23 +26,24 @@ class Pipe:
     def __init__(self, rate: int) -> None:
         """`rate` is bytes a second."""
         self.rate = rate
-        self.busy = False  # the sender was told so
-        self._free = 0  # when everything that waits will have left
+        self.busy = False  # whether the sender was told that the link is busy
+        self._empty_at = 0  # when the queue will be empty
 
     def wait(self, now: int) -> int:
-        """How long it takes until everything that waits has left."""
-        return max(0, self._free - now)
+        """Return the time until the queue is empty."""
+        return max(0, self._empty_at - now)
 
     def push(self, now: int, size: int, *, bulk: bool) -> int | None:
-        """Queue a message; when its last byte leaves, or None if there is no room.
+        """Queue a message. Return when its last byte leaves, or None if the queue is full.
 
         Urgent messages wait for the queue of the link only, but they take bandwidth like all others.
         """
-        wait, took = self.wait(now), size * SECOND // self.rate
+        wait = self.wait(now)
+        duration = size * SECOND // self.rate
         if wait * self.rate // SECOND + size > MAX_QUEUE:
             return None
-        self._free = now + wait + took
-        return self._free if bulk else now + min(wait, BUFFERED) + took
+        self._empty_at = now + wait + duration
+        return self._empty_at if bulk else now + min(wait, BUFFERED) + duration
 
 
 class Network:
@@ -50,19 +51,19 @@ class Network:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._last: dict[tuple[Link, bool], int] = {}
+        self._last_arrival: dict[tuple[Link, bool], int] = {}
         self._cuts: dict[int, frozenset[Link]] = {}
-        self._numbers = 0
+        self._cut_count = 0
         self._cut: frozenset[Link] = frozenset()
         self._connection: dict[Link, int] = {}
         self._pipes: dict[Link, Pipe] = {}
         self.loss = self.duplicate = self.reorder = self.replay = 0.0
         self.latency = self.extra_delay = 0
         self.sent = self.delivered = self.overflowed = 0
-        self.lose: Callable[[Link, PeerMessage], bool] | None = None  # for schedules: what is lost for certain
+        self.lose: Callable[[Link, PeerMessage], bool] | None = None  # selects messages that are always dropped
 
     def narrow(self, rates: Mapping[Link, int]) -> None:
-        """Give links a bandwidth in bytes a second; the others take everything at once."""
+        """Limit the bandwidth of these links, in bytes per second. All other links become unlimited."""
         for link, pipe in self._pipes.items():
             if pipe.busy:
                 self._world.nodes[link[0]].link_busy(link[1], False)
@@ -71,11 +72,11 @@ class Network:
     # --- faults ---
 
     def cut(self, links: Iterable[Link]) -> int:
-        """Cut directed links, silently, until the cut of this number is healed."""
-        self._numbers += 1
-        self._cuts[self._numbers] = frozenset(links)
+        """Drop all messages on these directed links, silently. Return the number to pass to `heal`."""
+        self._cut_count += 1
+        self._cuts[self._cut_count] = frozenset(links)
         self._cut = frozenset().union(*self._cuts.values())
-        return self._numbers
+        return self._cut_count
 
     def heal(self, number: int | None = None) -> None:
         """End one cut, or all."""
@@ -86,23 +87,23 @@ class Network:
         self._cut = frozenset().union(*self._cuts.values())
 
     def drop_all(self) -> None:
-        """No connection outlives a loss of power on both ends."""
+        """Break all connections, as a power loss on all machines does."""
         for sender in self._world.nodes:
             for receiver in self._world.nodes:
                 self._break((sender.id, receiver.id))
 
     def forget(self, node: NodeId) -> None:
-        """Nothing that is under way to or from a node arrives any more."""
+        """Drop all messages in flight to or from a node."""
         for other in self._world.nodes:
             self._break((node, other.id))
             self._break((other.id, node))
 
     def reconnect(self, sender: NodeId, receiver: NodeId) -> None:
-        """A connection breaks with what is under way on it, and is made again a little later (rule 53)."""
+        """Break a connection, and reestablish it a little later. Messages in flight may be lost (invariant 53)."""
         world = self._world
         if sender == receiver:
             return
-        if world.rng.random() < 0.5:  # else what is under way on the old one still arrives, beside the new one's
+        if world.rng.random() < 0.5:  # otherwise the old connection's messages still arrive, among the new one's
             self._break((sender, receiver))
         node = world.nodes[sender]
         node.link(receiver, False)
@@ -115,52 +116,56 @@ class Network:
 
     def send(self, sender: NodeId, receiver: NodeId, message: PeerMessage, *, bulk: bool = False) -> None:
         """Deliver a message some time later, or not at all, or twice."""
-        rng, link = self._world.rng, (sender, receiver)
+        rng = self._world.rng
+        link = (sender, receiver)
         self.sent += 1
         if link in self._cut or (self.lose is not None and self.lose(link, message)):
             return
         if self.loss and rng.random() < self.loss:
             return
-        left = self._leave(link, message, bulk=bulk)
-        if left is None:
+        departure = self._departure_time(link, message, bulk=bulk)
+        if departure is None:
             self.overflowed += 1
             return
-        due = left + self.latency + rng.randint(*BASE_DELAY) + (rng.randint(0, self.extra_delay) if self.extra_delay else 0)
+        due = departure + self.latency + rng.randint(*BASE_DELAY)
+        if self.extra_delay:
+            due += rng.randint(0, self.extra_delay)
         if not (self.reorder and rng.random() < self.reorder):
-            due = max(due, self._last.get((link, bulk), 0))
-            self._last[link, bulk] = due
+            due = max(due, self._last_arrival.get((link, bulk), 0))
+            self._last_arrival[link, bulk] = due
         self._deliver_at(due, link, message)
         if self.duplicate and rng.random() < self.duplicate:
             self._deliver_at(due + rng.randint(0, 50 * MILLI), link, message)
         if self.replay and rng.random() < self.replay:
             self._deliver_at(due + rng.randint(100, 3000) * MILLI, link, message)
 
-    def _leave(self, link: Link, message: PeerMessage, *, bulk: bool) -> int | None:
-        """When a message has left its sender, who is told if more bulk data would have to wait."""
-        now, pipe = self._world.now, self._pipes.get(link)
+    def _departure_time(self, link: Link, message: PeerMessage, *, bulk: bool) -> int | None:
+        """Return when a message leaves its sender, or None if the queue is full. Tell the sender if the link is busy."""
+        now = self._world.now
+        pipe = self._pipes.get(link)
         if pipe is None:
             return now
-        left = pipe.push(now, size_of(message), bulk=bulk)
+        departure = pipe.push(now, size_of(message), bulk=bulk)
         if not pipe.busy and pipe.wait(now) > BUFFERED:
-            self._say_busy(link, pipe)
-        return left
+            self._report_busy(link, pipe)
+        return departure
 
-    def _say_busy(self, link: Link, pipe: Pipe) -> None:
+    def _report_busy(self, link: Link, pipe: Pipe) -> None:
         node = self._world.nodes[link[0]]
         pipe.busy = True
         node.link_busy(link[1], True)
 
-        def look() -> None:
+        def check_drained() -> None:
             if self._pipes.get(link) is not pipe:
                 return
             wait = pipe.wait(self._world.now) - BUFFERED // 2
             if wait > 0:
-                self._world.after(wait, look)
+                self._world.after(wait, check_drained)
             else:
                 pipe.busy = False
                 node.link_busy(link[1], False)
 
-        look()
+        check_drained()
 
     def _deliver_at(self, due: int, link: Link, message: PeerMessage) -> None:
         world = self._world
@@ -176,17 +181,17 @@ class Network:
     # --- connections ---
 
     def link_down(self, node: NodeId) -> None:
-        """A process is gone, with what it had queued; the others' connections to it break after a moment."""
+        """Discard the queues of a process that ended, and tell its peers after a moment."""
         for link, pipe in self._pipes.items():
             if node in link:
                 self._pipes[link] = Pipe(pipe.rate)
-        self._tell(node, up=False)
+        self._notify_peers(node, up=False)
 
     def link_up(self, node: NodeId) -> None:
-        """A process is back: connections are made both ways."""
-        self._tell(node, up=True)
+        """Connect a process that has started with its peers, in both directions."""
+        self._notify_peers(node, up=True)
 
-    def _tell(self, node: NodeId, *, up: bool) -> None:
+    def _notify_peers(self, node: NodeId, *, up: bool) -> None:
         world = self._world
         for other in world.nodes:
             if other.id == node:
@@ -195,14 +200,14 @@ class Network:
             if other.core is not None:
                 world.after(delay, lambda other=other: other.link(node, up))
                 if up:
-                    back = world.nodes[node]
-                    world.after(delay, lambda other=other, back=back: back.link(other.id, True))
+                    started = world.nodes[node]
+                    world.after(delay, lambda other=other, started=started: started.link(other.id, True))
 
 
 def size_of(message: PeerMessage) -> int:
-    """About how many bytes a message has on the wire."""
+    """Return the approximate size of a message on the wire."""
     if isinstance(message, Ballot):
         return 110 + sum(len(round_.encoded) for round_ in message.rounds)
     if isinstance(message, Forward):
-        return 40 + sum(len(each.block) + 26 for each in message.messages)
+        return 40 + sum(len(forwarded.block) + 26 for forwarded in message.messages)
     return 60 + (len(message.data) if isinstance(message, Piece) else 0)

@@ -43,14 +43,14 @@ class Killed(BaseException):
 
 @dataclass
 class Doom:
-    """The process dies in a coming call: of `kind` ("any": whichever), after `calls` others, before or after its effect."""
+    """A planned death: in a call of `kind` (or "any"), after skipping `calls` of them, at `stage` (see `STAGES`)."""
 
     kind: str
     calls: int
     stage: str
 
-    def strikes(self, kind: str) -> bool:
-        """Count one call; whether it is the one."""
+    def is_due(self, kind: str) -> bool:
+        """Count one call. Return True if the process dies in it."""
         if self.kind not in (kind, "any"):
             return False
         self.calls -= 1
@@ -59,7 +59,7 @@ class Doom:
 
 @dataclass
 class Freeze:
-    """The process is paused at a coming call of this kind, after `calls` others, before or after its effect."""
+    """A planned pause of `ticks`: in a call of `kind`, after skipping `calls` of them, before or after its effect."""
 
     kind: str
     calls: int
@@ -67,49 +67,51 @@ class Freeze:
     after: bool
 
 
-def _part(offset: int, size: int) -> int:
-    """How much of a write is done when a process is killed in its middle: the kernel stops between pages only."""
+def _bytes_before_kill(offset: int, size: int) -> int:
+    """Return how many bytes are written if the process is killed mid-write. The kernel stops only between pages."""
     return max(0, (offset + size // 2) // PAGE * PAGE - offset)
 
 
 class Watcher(Protocol):
-    """Who is told what the process does to the shared file, and how it died."""
+    """Observes what a process does to the output file, and how it dies."""
 
     def writes(self, node: NodeId, start: int, data: bytes) -> None:
         """These bytes are about to be written into the output file."""
 
     def cuts(self, node: NodeId, size: int) -> None:
-        """The process is about to cut its own copy."""
+        """The process is about to truncate its own copy."""
 
     def died(self, node: NodeId, kind: str, stage: str) -> None:
         """The process died in this call."""
 
     def forbidden(self, node: NodeId, call: str) -> None:
-        """A call on the output file that no node may ever make (rule 40)."""
+        """The process made a call that is forbidden on the output file (invariant 40)."""
 
     def slow(self, node: NodeId) -> None:
         """The process waits for its own disk."""
 
     def freeze(self, node: NodeId, ticks: int) -> None:
-        """Return when the process was paused for so long."""
+        """Pause the process, and return after `ticks`."""
 
 
 class NodeDisk:
     """A `Storage`: what is under `/shared` goes to the shared disk, all else to the node's own."""
 
-    def __init__(self, node: NodeId, own: SimDisk, shared: SimDisk, watcher: Watcher, doom: Doom | None = None) -> None:
+    def __init__(
+        self, node: NodeId, own: SimDisk, shared: SimDisk, watcher: Watcher, planned_death: Doom | None = None
+    ) -> None:
         self._node = node
         self._own = own.mount()
         self._shared = shared.mount()
         self._watcher = watcher
         self._files: dict[int, tuple[SimStorage, int, str]] = {}
-        self._next = 0
+        self._last_handle = 0
         self._dead = False
-        self.doom = doom
+        self.planned_death = planned_death
         self.pause: Freeze | None = None
 
     def kill(self) -> None:
-        """The process is gone; what it wrote stays in the page cache."""
+        """Kill the process. What it wrote stays in the page cache."""
         self._dead = True
         self._own.kill()
         self._shared.kill()
@@ -121,125 +123,126 @@ class NodeDisk:
     # --- calls on handles ---
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
-        """See `Storage`, as all below."""
-        stage = self._stage("open")
-        storage = self._on(path)
-        self._next += 1
-        self._files[self._next] = (storage, storage.open(path, create=create, exclusive=exclusive), path)
-        return self._done("open", stage, self._next)
+        """Open a file. This method and those below implement `Storage`."""
+        stage = self._begin_call("open")
+        storage = self._storage_for(path)
+        self._last_handle += 1
+        self._files[self._last_handle] = (storage, storage.open(path, create=create, exclusive=exclusive), path)
+        return self._end_call("open", stage, self._last_handle)
 
     def close(self, handle: int) -> None:
         """Close."""
-        stage = self._stage("close")
+        stage = self._begin_call("close")
         storage, inner, _ = self._files.pop(handle)
         storage.close(inner)
-        self._done("close", stage, None)
+        self._end_call("close", stage, None)
 
     def pread(self, handle: int, size: int, offset: int) -> bytes:
         """Read."""
-        stage = self._stage("pread")
+        stage = self._begin_call("pread")
         storage, inner, _ = self._files[handle]
-        return self._done("pread", stage, storage.pread(inner, size, offset))
+        return self._end_call("pread", stage, storage.pread(inner, size, offset))
 
     def pwrite(self, handle: int, data: Buffer, offset: int) -> int:
         """Write; a process that dies in the middle of it has written a part."""
-        stage = self._stage("pwrite")
+        stage = self._begin_call("pwrite")
         storage, inner, path = self._files[handle]
         if stage == "middle":
-            data = bytes(data)[: _part(offset, len(data))]
+            data = bytes(data)[: _bytes_before_kill(offset, len(data))]
         if path in (OUTPUT, COPY):
             self._watcher.writes(self._node, offset, bytes(data))
-        return self._done("pwrite", stage, storage.pwrite(inner, data, offset))
+        return self._end_call("pwrite", stage, storage.pwrite(inner, data, offset))
 
     def fdatasync(self, handle: int) -> None:
         """Sync; slow now and then."""
-        stage = self._stage("fdatasync")
+        stage = self._begin_call("fdatasync")
         storage, inner, path = self._files[handle]
-        if storage is self._own and path != COPY:  # the daemon has a thread for that
+        if storage is self._own and path != COPY:  # the daemon syncs the output file in another thread
             self._watcher.slow(self._node)
         storage.fdatasync(inner)
-        self._done("fdatasync", stage, None)
+        self._end_call("fdatasync", stage, None)
 
     def info(self, handle: int) -> FileInfo:
-        """What is known of an open file."""
-        stage = self._stage("info")
+        """Return the size and identity of an open file."""
+        stage = self._begin_call("info")
         storage, inner, _ = self._files[handle]
-        return self._done("info", stage, storage.info(inner))
+        return self._end_call("info", stage, storage.info(inner))
 
     def truncate(self, handle: int, size: int) -> None:
         """Set the size."""
         if self._files[handle][2] == COPY:
             self._watcher.cuts(self._node, size)
         else:
-            self._never("truncate", self._files[handle][2])
-        self._of_handle("truncate", handle, size)
+            self._forbid_on_output("truncate", self._files[handle][2])
+        self._call_on_handle("truncate", handle, size)
 
     def allocate(self, handle: int, size: int) -> None:
-        """Reserve room."""
-        self._never("allocate", self._files[handle][2])
-        self._of_handle("allocate", handle, size)
+        """Reserve space."""
+        self._forbid_on_output("allocate", self._files[handle][2])
+        self._call_on_handle("allocate", handle, size)
 
     def lock(self, handle: int) -> bool:
         """Lock."""
-        return bool(self._of_handle("lock", handle))
+        return bool(self._call_on_handle("lock", handle))
 
     # --- calls on paths ---
 
     def info_at(self, path: str) -> FileInfo | None:
-        """What is known of a path."""
-        stage = self._stage("info_at")
-        return self._done("info_at", stage, self._on(path).info_at(path))
+        """Return the size and identity of the file at a path."""
+        stage = self._begin_call("info_at")
+        return self._end_call("info_at", stage, self._storage_for(path).info_at(path))
 
     def inode(self, path: str) -> int:
-        """The number of the file at a path."""
-        return self._on(path).inode(path)
+        """Return the inode number of the file at a path."""
+        return self._storage_for(path).inode(path)
 
     def rename(self, old: str, new: str) -> None:
         """Rename."""
-        self._never("rename", old)
-        self._never("rename", new)
-        self._of_path("rename", old, new)
+        self._forbid_on_output("rename", old)
+        self._forbid_on_output("rename", new)
+        self._call_on_path("rename", old, new)
 
     def unlink(self, path: str) -> None:
         """Unlink."""
-        self._never("unlink", path)
-        self._of_path("unlink", path)
+        self._forbid_on_output("unlink", path)
+        self._call_on_path("unlink", path)
 
     def listdir(self, path: str) -> list[str]:
         """List."""
-        stage = self._stage("listdir")
-        return self._done("listdir", stage, self._on(path).listdir(path))
+        stage = self._begin_call("listdir")
+        return self._end_call("listdir", stage, self._storage_for(path).listdir(path))
 
     def mkdir(self, path: str) -> None:
         """Make a directory."""
-        self._of_path("mkdir", path)
+        self._call_on_path("mkdir", path)
 
     def fsync_dir(self, path: str) -> None:
-        """Sync names; as slow as `fdatasync`."""
-        if self._on(path) is self._own:
+        """Sync a directory, as slowly as `fdatasync`."""
+        if self._storage_for(path) is self._own:
             self._watcher.slow(self._node)
-        self._of_path("fsync_dir", path)
+        self._call_on_path("fsync_dir", path)
 
     def nonce(self) -> bytes:
-        """Sixteen bytes."""
-        stage = self._stage("nonce")
-        return self._done("nonce", stage, self._own.nonce())
+        """Return 16 random bytes."""
+        stage = self._begin_call("nonce")
+        return self._end_call("nonce", stage, self._own.nonce())
 
     # --- death ---
 
-    def _stage(self, kind: str) -> str:
-        """The empty word, or the part of this call after which the process is dead."""
+    def _begin_call(self, kind: str) -> str:
+        """Begin a call. Return the stage at which the process dies in it, or "" if it survives."""
         self._freeze(kind, after=False)
         if self._dead:
             raise Killed
-        doom = self.doom
-        if doom is None or not doom.strikes(kind):
+        planned_death = self.planned_death
+        if planned_death is None or not planned_death.is_due(kind):
             return ""
-        if doom.stage == "before":
+        if planned_death.stage == "before":
             self._die(kind, "before")
-        return doom.stage
+        return planned_death.stage
 
-    def _done(self, kind: str, stage: str, result: Result) -> Result:
+    def _end_call(self, kind: str, stage: str, result: Result) -> Result:
+        """End a call: die or pause if that is planned, and return the result."""
         if stage:
             self._die(kind, stage)
         self._freeze(kind, after=True)
@@ -261,20 +264,20 @@ class NodeDisk:
         self._watcher.died(self._node, kind, stage)
         raise Killed
 
-    def _never(self, call: str, path: str) -> None:
+    def _forbid_on_output(self, call: str, path: str) -> None:
         if path in (OUTPUT, COPY):
             self._watcher.forbidden(self._node, call)
 
-    def _on(self, path: str) -> SimStorage:
+    def _storage_for(self, path: str) -> SimStorage:
         return self._shared if path.startswith(SHARED) else self._own
 
-    def _of_path(self, kind: str, path: str, *rest: Any) -> Any:
-        method: Callable[..., Any] = getattr(self._on(path), kind)
-        stage = self._stage(kind)
-        return self._done(kind, stage, method(path, *rest))
+    def _call_on_path(self, kind: str, path: str, *rest: Any) -> Any:
+        method: Callable[..., Any] = getattr(self._storage_for(path), kind)
+        stage = self._begin_call(kind)
+        return self._end_call(kind, stage, method(path, *rest))
 
-    def _of_handle(self, kind: str, handle: int, *rest: Any) -> Any:
+    def _call_on_handle(self, kind: str, handle: int, *rest: Any) -> Any:
         storage, inner, _ = self._files[handle]
         method: Callable[..., Any] = getattr(storage, kind)
-        stage = self._stage(kind)
-        return self._done(kind, stage, method(inner, *rest))
+        stage = self._begin_call(kind)
+        return self._end_call(kind, stage, method(inner, *rest))

@@ -47,7 +47,7 @@ MEMBERS = "members"
 OLD_DAMAGE = "old_damage"  # in the journal of a running node, behind its checkpoints
 ROLLBACK = "rollback"  # a node returns from a snapshot
 DEAD = "dead"  # processes that nobody starts again
-VANISH = "vanish"  # where the marks of the journals are lost with the disk; only with copies of the file
+VANISH = "vanish"  # a disk is lost with its journal's marker file; only with copies of the file
 
 
 @dataclass(frozen=True)
@@ -82,7 +82,7 @@ class Plan:
 
     @classmethod
     def draw(cls, seed: int, *, copies: bool = False) -> Plan:
-        """Draw everything else from the seed."""
+        """Draw a plan from the seed."""
         rng = random.Random(f"plan {seed}")
         share = rng.choice((0.0, 0.15, 0.3, 0.5, 0.8))
         kinds = {kind for kind in KINDS if rng.random() < share}
@@ -115,11 +115,12 @@ class Plan:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {VANISH})  # one fault of a disk at a time
         elif seed % 7 == 1 and seed % 5:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {DEAD})
-        plan = plan.with_members() if seed % 5 == 0 else plan
+        if seed % 5 == 0:
+            plan = plan.with_members()
         return plan.with_slow_damage()
 
     def with_slow_damage(self) -> Plan:
-        """The same, perhaps with damage in old data or with rollbacks. Neither comes on top of a loss for good."""
+        """Return this plan, possibly with damage to old data or with rollbacks. Neither is added to permanent losses."""
         rng = random.Random(f"damage {self.seed}")
         if self.kinds & {DEAD, VANISH} or self.nodes < 3:
             return self
@@ -130,13 +131,13 @@ class Plan:
         return self
 
     def with_members(self) -> Plan:
-        """The same, but the members change."""
+        """Return this plan with membership changes."""
         rng = random.Random(f"members {self.seed}")
         return replace(self, spares=rng.choice((1, 2, 3)), kinds=self.kinds | {MEMBERS})
 
     @classmethod
     def calm(cls, seed: int, **changes: Any) -> Plan:
-        """A small cluster without faults, for scenarios that break it themselves."""
+        """Return a plan for a small cluster without faults, for tests that inject their own."""
         plan = cls(
             seed=seed,
             nodes=3,
@@ -154,11 +155,11 @@ class Plan:
         return replace(plan, **changes)
 
     def to_json(self) -> str:
-        """One line."""
+        """Return the plan as one line of JSON."""
         return json.dumps(asdict(self) | {"kinds": sorted(self.kinds)})
 
     @classmethod
     def from_json(cls, text: str) -> Plan:
-        """What `to_json` wrote."""
+        """Parse the output of `to_json`."""
         fields = json.loads(text)
         return cls(**fields | {"kinds": frozenset(fields["kinds"])})

@@ -1,4 +1,4 @@
-"""One simulated node: the real core, duties, journal and shared file over this world's disk, network and clock."""
+"""One simulated node: the real core, executor, journal and shared file on a simulated disk, network and clock."""
 
 from __future__ import annotations
 
@@ -27,30 +27,31 @@ from tests.simulation.plan import MILLI, SECOND, VANISH
 if TYPE_CHECKING:
     from tests.simulation.world import World
 
-Sent = tuple[NodeId, PeerMessage, bool]  # to whom, what, and whether it is bulk data
+Sent = tuple[NodeId, PeerMessage, bool]  # receiver, message, whether it is bulk data
 START = 100 * SECOND  # what a clock shows when the world begins
 
 
 class WatchedDuties(Duties):
-    """The real duties; what is durable and what is written is told to the checkers the moment it is true."""
+    """The real executor, extended to notify the checkers as soon as something is durable or written."""
 
     def __init__(self, core: Core, journal: Journal, file: SharedFile, node: SimNode) -> None:
         super().__init__(core, journal, file, node)
         self._node = node
-        self._install, self.chores.install = self.chores.install, self._watched_install
+        self._install = self.chores.install
+        self.chores.install = self._watched_install
 
     def obey(self, out: Output) -> list[Input]:
-        """As the daemon does."""
-        back = super().obey(out)
-        for item in back:
+        """Execute the output of a step, and report the completed turns to the checkers."""
+        results = super().obey(out)
+        for item in results:
             if isinstance(item, TurnDone) and not item.short:
-                self._node.world.tell.on_turn(self._node, item.write)
-        return back
+                self._node.world.notify.on_turn(self._node, item.write)
+        return results
 
     def _watched_install(self, index: int) -> None:
         node = self._node
         decided = node.decided_up_to(node.state.log.base)
-        if node.durable.get(index) != decided[index]:  # otherwise what follows must not be lost
+        if node.durable.get(index) != decided[index]:  # if the round matches, the rounds after it must survive
             node.durable = dict(node.durable.items() & decided.items())
         self._install(index)
         node.durable |= decided
@@ -58,50 +59,50 @@ class WatchedDuties(Duties):
 
     def _persist(self, rounds: list[Round]) -> int:
         self._node.forget_durable(rounds[0].index)
-        took = super()._persist(rounds)
+        duration = super()._persist(rounds)
         self._node.note_durable(rounds)
-        return took
+        return duration
 
 
 class SimNode:
-    """A process and its machine."""
+    """A simulated node process and its machine."""
 
     def __init__(self, world: World, node_id: NodeId) -> None:
         self.world = world
         self.id = node_id
         self.disk = SimDisk(random.Random(f"disk {world.plan.seed} {node_id}"))
         self.core: Core | None = None
-        self.durable: dict[int, bytes] = {}
+        self.durable: dict[int, bytes] = {}  # round index -> digest, for the rounds that are fsynced
         self.paused = False
         self.frozen = False  # paused in the middle of a call to its disk
-        self.skew = 0
-        self.rate = 1.0
-        self.rot = 0
+        self.skew = 0  # the offset of its clock
+        self.rate = 1.0  # the speed of its clock
+        self.rot = 0  # how often its disk was corrupted
         self.rotted_state = False
         self.has_old_damage = False  # it may depend on others for old rounds
-        self.fsync = 0  # what each fsync of its own disk takes
+        self.fsync = 0  # the duration of each fsync on its own disk
         self.slow_until = 0
         self.busy_until = 0
-        self._flushed: list[tuple[int, list[Sent], int]] = []  # when each may be sent, its messages, and the start
+        self._flushed: list[tuple[int, list[Sent], int]] = []  # when to send, the messages, and the value of `starts`
         self.cost = 0  # processor time of each input
-        self.doom: Doom | None = None
-        self.pause_at: Freeze | None = None  # for the process that is started next
+        self.planned_death: Doom | None = None
+        self.planned_freeze: Freeze | None = None  # for the process that is started next
         self.starts = 0
-        self.level = LEVEL  # what it tells the others that it can follow
+        self.level = LEVEL  # the protocol level that it announces
         self.lost: dict[int, bytes] = {}  # the rounds that it had on a disk that is gone
-        self.is_lost = False  # its disk is gone, and no new one has taken its place as a member
-        self.is_dead = False  # nobody will ever start it again
+        self.is_lost = False  # its disk is gone, and it has not rejoined with a new one
+        self.is_dead = False  # it is never restarted
         self._will_boot = False
-        self._syncing = -1  # the start whose thread is at work on the file
+        self._syncing = -1  # the value of `starts` for the process that is syncing the file
         self._inbox: list[Input] = []
         self._held: list[Input] = []
         self._queue: list[Sent] = []
-        self._woken_for = -1
+        self._wake_at = -1
         self._decided = self._written = self._synced = 0
 
     @property
     def state(self) -> CoreState:
-        """The core's state; only of a node that runs."""
+        """The core's state. The node must be running."""
         assert self.core is not None
         return self.core.state
 
@@ -112,7 +113,7 @@ class SimNode:
 
     @property
     def is_member(self) -> bool:
-        """Whether the decided list of members has this node with this journal, and it still lives."""
+        """Whether the node is not dead, and the decided member list names it with its present journal."""
         if self.is_dead:
             return False
         lists = self.world.truth.lists
@@ -124,16 +125,19 @@ class SimNode:
     # --- the process ---
 
     def boot(self) -> None:
-        """Start the process, if it is not running; one that dies or finds its disk failing meanwhile is started again."""
+        """Start the process unless it is running. Retry later if it dies or its disk fails during startup."""
         if self.core is not None or self.is_dead:
             return
         self.starts += 1
         self.rotted_state = False
-        doom, self.doom = self.doom, None
-        config, kept, now = self.config(), self.world.plan.kept_bytes, self.ticks()
-        self.storage = NodeDisk(self.id, self.disk, self.world.shared, self.world, doom)
+        planned_death = self.planned_death
+        self.planned_death = None
+        config = self.config()
+        kept_bytes = self.world.plan.kept_bytes
+        now = self.ticks()
+        self.storage = NodeDisk(self.id, self.disk, self.world.shared, self.world, planned_death)
         try:
-            core, self.journal, self.file = open_node(config, self.storage, lambda: now, kept)  # a start takes no time
+            core, self.journal, self.file = open_node(config, self.storage, lambda: now, kept_bytes)  # a start takes no time
             log = core.state.log
             durable = self.decided_up_to(log.base)
             while len(durable) < log.last.index:  # it may die at these reads
@@ -142,33 +146,42 @@ class SimNode:
             if isinstance(error, JournalError) and not (self.rot and "cannot be read back" in str(error)):
                 raise
             self.storage.kill()
-            self._boot_again()
+            self._schedule_reboot()
             return
         self.core = core
-        self.storage.pause, self.pause_at = self.pause_at, None
-        self.duties = WatchedDuties(core, self.journal, self.file, self)
-        self._inbox, self._held, self._queue, self.paused, self.frozen = [], [], [], False, False
-        self._woken_for, self.busy_until = -1, 0
-        before, self.durable = self.durable, durable
-        self._decided, self._written, self._synced = log.decided, core.state.in_file, core.state.upto.synced
+        self.storage.pause = self.planned_freeze
+        self.planned_freeze = None
+        self.executor = WatchedDuties(core, self.journal, self.file, self)
+        self._inbox = []
+        self._held = []
+        self._queue = []
+        self.paused = False
+        self.frozen = False
+        self._wake_at = -1
+        self.busy_until = 0
+        before = self.durable
+        self.durable = durable
+        self._decided = log.decided
+        self._written = core.state.in_file
+        self._synced = core.state.upto.synced
         self.trace({"event": "start", "last": log.last.index, "decided": log.decided, "recovering": core.state.recovering})
-        self.world.tell.on_boot(self, before)
+        self.world.notify.on_boot(self, before)
         self.world.network.link_up(self.id)
         self.pump()
 
-    def _boot_again(self) -> None:
-        """Try once more in a moment, however many have asked for it."""
+    def _schedule_reboot(self) -> None:
+        """Schedule another start, unless one is scheduled already."""
         if not self._will_boot:
             self._will_boot = True
 
-            def again() -> None:
+            def reboot() -> None:
                 self._will_boot = False
                 self.boot()
 
-            self.world.after(100 * MILLI, again)
+            self.world.after(100 * MILLI, reboot)
 
     def kill(self) -> None:
-        """kill -9."""
+        """Kill the process, like kill -9."""
         if self.core is not None:
             self.core = None
             self.storage.kill()
@@ -176,31 +189,33 @@ class SimNode:
             self.world.trace(self.id, {"event": "killed"})
 
     def crash(self) -> None:
-        """This machine loses power."""
+        """Simulate a power loss on this machine."""
         self.kill()
         self.disk.crash()
-        self.world.unsure.add(self.id)
+        self.world.damaged_copies.add(self.id)
 
     def lose_disk(self, *, is_known: bool = True) -> None:
-        """Its disk is gone for good; the operator has said that an empty one takes its place, or nobody has said a word."""
+        """Replace the node's disk with an empty one. If `is_known`, the operator declares the replacement in a marker file."""
         self.kill()
-        self.is_lost, self.lost, self.durable = True, self.durable, {}
+        self.is_lost = True
+        self.lost = self.durable
+        self.durable = {}
         self.has_old_damage = False
         self.disk = SimDisk(random.Random(f"disk {self.world.plan.seed} {self.id} {self.starts}"))
-        self.world.unsure.add(self.id)
+        self.world.damaged_copies.add(self.id)
         self.world.network.forget(self.id)
         if is_known:
             self.world.shared.faults.clear()
             storage = NodeDisk(self.id, self.disk, self.world.shared, self.world)
-            marks = f"{self._marks_dir}/sim"
-            make_dir(storage, marks)
-            storage.close(create_durably(storage, marks, f"node_{self.id}", REPLACED))
+            marker_dir = f"{self._marker_dir}/sim"
+            make_dir(storage, marker_dir)
+            storage.close(create_durably(storage, marker_dir, f"node_{self.id}", REPLACED))
             storage.kill()
-        self.world.tell.on_lost(self)
+        self.world.notify.on_lost(self)
         self.world.trace(self.id, {"event": "lost disk"})
 
     def pause(self, paused: bool) -> None:
-        """SIGSTOP and SIGCONT."""
+        """Pause or resume the process, like SIGSTOP and SIGCONT."""
         if self.core is not None and paused != self.paused:
             self.paused = paused
             self.world.trace(self.id, {"event": "paused" if paused else "continued"})
@@ -208,8 +223,9 @@ class SimNode:
                 self.pump()
 
     def freeze(self, ticks: int) -> None:
-        """SIGSTOP in the middle of a call: the call returns when the world has gone on for so long."""
-        start, self.frozen = self.starts, True
+        """Pause the process in the middle of a call. Return after `ticks` of virtual time."""
+        start = self.starts
+        self.frozen = True
         self.world.trace(self.id, {"event": "frozen", "ticks": ticks})
         self.world.wait(ticks)
         if start == self.starts:
@@ -217,24 +233,25 @@ class SimNode:
             self.world.after(0, self.pump)
 
     def ticks(self) -> int:
-        """This node's clock: skewed, drifting, jumping (the core sees to it that its time never falls).
+        """Return the time on this node's clock, which has skew, drifts and jumps. The core keeps its own time monotonic.
 
-        What waits for the disk happens at once in the world, but for the node it is later by then.
+        A disk call completes at once in the simulation, but the node's clock includes the time that it would take.
         """
         return int(max(self.world.now, self.busy_until) * self.rate) + self.skew + START
 
-    # --- what the duties need (Outside) ---
+    # --- the interface that the executor calls ---
 
     def connect(self, members):
-        """Every node can be reached without that."""
+        """Do nothing: simulated nodes need no connection setup."""
 
     def broadcast(self, peers: Iterable[NodeId], message: PeerMessage, *, bulk: bool = False) -> None:
         """Queue one message for several peers."""
         self._queue.extend((peer, message, bulk) for peer in peers)
 
     def flush(self) -> None:
-        """Hand the queue to the network, or do so when the disk has answered."""
-        queue, self._queue = self._queue, []
+        """Send the queued messages, now or when the pending disk calls are done."""
+        queue = self._queue
+        self._queue = []
         wait = self.busy_until - self.world.now
         if queue:
             self._flushed.append((self.busy_until, queue, self.starts))
@@ -244,7 +261,7 @@ class SimNode:
             self._transmit_due()
 
     def _transmit_due(self) -> None:
-        """Send in the order of the flushes, as a socket does: the next step may begin just when the disk has answered."""
+        """Send what is due in flush order, as a socket does. The next step may begin at the instant the disk is done."""
         due = [entry for entry in self._flushed if entry[0] <= self.world.now]
         self._flushed = [entry for entry in self._flushed if entry[0] > self.world.now]
         for _, queue, start in due:
@@ -254,59 +271,61 @@ class SimNode:
         if self.core is None or start != self.starts:
             return
         for peer, message, bulk in queue:
-            self.world.tell.on_send(self, peer, message)
+            self.world.notify.on_send(self, peer, message)
             self.world.network.send(self.id, peer, message, bulk=bulk)
 
     def later(self, item: Input) -> None:
-        """Feed this to the core, with whatever else arrives at the same instant."""
+        """Queue an input for the core. Inputs that arrive at the same instant go into one step."""
         if self.core is not None:
             self._inbox.append(item)
             if len(self._inbox) == 1:
                 self.world.after(0, self.pump)
 
-    def has_in_inbox(self, kind: type) -> bool:
-        """Whether the core is still to hear of something like this: a slow disk may keep it waiting."""
+    def has_queued(self, kind: type) -> bool:
+        """Return True if an input of this type is still queued, for example behind a slow disk."""
         return any(isinstance(item, kind) for item in self._inbox)
 
     def with_next(self, item: Input) -> None:
-        """Feed this to the core with its next step."""
+        """Queue an input for the core's next step, without triggering a step."""
         self._held.append(item)
 
     def sync(self, index: int) -> None:
         """fsync the file a little later, as the daemon's thread does, one at a time."""
         if self._syncing == self.starts:
             return
-        self._syncing, duties = self.starts, self.duties
-        self.world.after(self.world.rng.randint(1, 20) * MILLI, lambda: self._sync(duties, index))
+        self._syncing = self.starts
+        executor = self.executor
+        self.world.after(self.world.rng.randint(1, 20) * MILLI, lambda: self._sync(executor, index))
 
     def trace(self, event: dict[str, Any]) -> None:
-        """One event for the vote log."""
+        """Record a vote log event and pass it to the checkers."""
         event.setdefault("term", self.state.term)
         self.world.trace(self.id, event)
-        self.world.tell.on_trace(self, event)
+        self.world.notify.on_trace(self, event)
 
-    # --- the pump ---
+    # --- the event loop ---
 
     def receive(self, sender: NodeId, message: PeerMessage) -> None:
-        """A peer's message has arrived."""
+        """Queue a message from a peer."""
         self.later(Received(sender, message))
 
     def link(self, peer: NodeId, up: bool) -> None:
-        """A connection came up or went down."""
+        """Tell the core that a connection came up or went down."""
         self.later(LinkChanged(peer, up, self.world.nodes[peer].level))
 
     def link_busy(self, peer: NodeId, busy: bool) -> None:
-        """A link takes no more bulk data for now, or takes it again."""
+        """Tell the core whether a link is too busy for more bulk data."""
         self.later(LinkBusy(peer, busy))
 
     def pump(self) -> None:
-        """Step, obey, feed back, as the daemon does; a death in mid-call or a failing disk ends the process."""
+        """Step the core, execute its output and feed the results back, as the daemon does. Restart after a disk failure."""
         if self.core is None or self.paused or self.frozen:
             return
         if self.world.now < self.busy_until:
             self.world.after(self.busy_until - self.world.now, self.pump)
             return
-        inputs, self._inbox = self._inbox, []
+        inputs = self._inbox
+        self._inbox = []
         if self.cost:
             self.busy_until = self.world.now + self.cost * len(inputs)
         start = self.starts
@@ -336,92 +355,97 @@ class SimNode:
             self.world.totals.happened["ended by damage"] += 1
             self._die(start)
             return
-        self._arm()
+        self._arm_timer()
 
     def _step(self, inputs: list[Input]) -> list[Input]:
         assert self.core is not None
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for item in inputs:
             if isinstance(item, Submitted | Asked):
-                self.world.tell.on_request(self, item)
+                self.world.notify.on_request(self, item)
         out = self.core.step(self.ticks(), held + inputs)
         self.world.totals.steps += 1
         self._observe()
-        return self.duties.obey(out)
+        return self.executor.obey(out)
 
     def _observe(self) -> None:
-        state, tell = self.state, self.world.tell
+        """Report newly decided, written and synced rounds to the checkers."""
+        state = self.state
+        notify = self.world.notify
         for index in range(max(self._decided, state.log.base.index) + 1, state.log.decided + 1):
-            tell.on_decided(self, state.log.round(index))
+            notify.on_decided(self, state.log.round(index))
         self._decided = state.log.decided
         if state.in_file != self._written or state.upto.synced != self._synced:
-            self._written, self._synced = state.in_file, state.upto.synced
-            tell.on_written(self, state.in_file, state.upto.synced)
+            self._written = state.in_file
+            self._synced = state.upto.synced
+            notify.on_written(self, state.in_file, state.upto.synced)
 
     def _die(self, start: int) -> None:
-        """The process of this start ends, if it has not been killed already, and is started again."""
+        """Kill the process and schedule a restart, unless the node has restarted since `start`."""
         if start == self.starts:
             self.kill()
             self.world.after(self.world.rng.randint(1, 1500) * MILLI, self.boot)
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
+        """Schedule a step for the core's next deadline, unless an earlier one is scheduled."""
         assert self.core is not None
         delay = max(1, int((self.core.deadline() - self.ticks()) / self.rate) + 1)
         delay += max(0, self.busy_until - self.world.now)
         due = self.world.now + delay
-        if self._woken_for <= self.world.now or due < self._woken_for:
-            self._woken_for = due
+        if self._wake_at <= self.world.now or due < self._wake_at:
+            self._wake_at = due
             self.world.after(delay, lambda: self._wake(due))
 
     def _wake(self, due: int) -> None:
-        if due == self._woken_for:
+        if due == self._wake_at:
             self.pump()
 
-    def _sync(self, duties: Duties, index: int) -> None:
-        if self.core is None or duties is not self.duties:
+    def _sync(self, executor: Duties, index: int) -> None:
+        if self.core is None or executor is not self.executor:
             return
         start = self.starts
         try:
-            result = duties.sync_file(index)
+            result = executor.sync_file(index)
         except Killed:
             self._die(start)
             return
 
-        def tell() -> None:  # the thread's word comes a little after the sync, and not to another process
+        def deliver_result() -> None:  # the result arrives a little after the sync, and only in the same process
             if start == self.starts:
                 self._syncing = -1
                 self.later(result)
 
-        self.world.after(self.world.rng.randint(0, 20) * MILLI, tell)
+        self.world.after(self.world.rng.randint(0, 20) * MILLI, deliver_result)
 
     # --- what is durable ---
 
     def decided_up_to(self, base: Round) -> dict[int, bytes]:
-        """The digests of the rounds that the base of a log stands for."""
+        """Return the digests of the decided rounds up to the base of a log, by index."""
         digests = {round_.index: round_.digest for round_ in self.world.truth.rounds[: base.index]}
         if base.index and digests.get(base.index) != base.digest:
             raise Violation("Truth", f"the log of node {self.id} begins with a round {base.index} that was never decided")
         return digests
 
     def forget_durable(self, first: int) -> None:
-        """The rounds from `first` on are being replaced: until that is done, any of the old ones may be gone."""
+        """Stop counting the rounds from `first` on as durable: any of them may be lost while they are replaced."""
         while self.durable.pop(first, None) is not None:
             first += 1
 
     def note_durable(self, rounds: list[Round]) -> None:
-        """These are fsynced."""
+        """Record that these rounds are fsynced."""
         self.is_lost = self.is_lost and (not self.is_member or is_outside(self.state))
         for round_ in rounds:
             self.durable[round_.index] = round_.digest
-        self.world.tell.on_durable(self, rounds)
+        self.world.notify.on_durable(self, rounds)
 
     @property
-    def _marks_dir(self) -> str:
-        """Where its journal's mark is: on its own disk if that may vanish."""
+    def _marker_dir(self) -> str:
+        """The directory of the journal's marker file: on the node's own disk if the plan lets disks vanish."""
         return "/copy/.votesync" if VANISH in self.world.plan.kinds else "/shared/.votesync"
 
     def config(self) -> NodeConfig:
-        """What this node is told."""
+        """Return this node's configuration."""
         plan = self.world.plan
         peers = {node: Address("127.0.0.1", 6000 + node) for node in range(plan.nodes)}
         tunables = Tunables(
@@ -437,7 +461,7 @@ class SimNode:
             election_min_ms=5 * plan.heartbeat_ms,
             election_max_ms=10 * plan.heartbeat_ms,
         )
-        shared_dir, marks_dir = ("/copy", self._marks_dir) if plan.copies else ("/shared", None)
+        shared_dir, marks_dir = ("/copy", self._marker_dir) if plan.copies else ("/shared", None)
         seed = plan.seed * 1_000_003 + self.id * 1009 + self.starts
         return NodeConfig(
             self.id,

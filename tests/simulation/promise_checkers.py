@@ -13,71 +13,75 @@ if TYPE_CHECKING:
 
 
 class AckedIsWritten(Checker):
-    """Promise 1, rules 37 and 72: what is acknowledged is decided, on a majority's disks, and in the file (this node's copy).
+    """What is acknowledged is decided, on a majority of the disks, and in the node's file (promise 1, invariants 37, 72).
 
-    Under `world.cut_by_hand` the file may have been cut just then; after a loss of power it is a matter of repair.
+    The file may have just been truncated if `world.file_was_cut` is set. After a power loss, a repair restores it.
     """
 
-    def on_ack(self, world: World, line: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
         placed = world.truth.placed.get((session, seq))
         if placed is None:
             raise Violation(self, f"{session}:{seq} was acknowledged and is not decided")
         if round_ is not None and (round_, offset) != (placed.round, placed.offset):
-            raise Violation(self, f"{session}:{seq} was acknowledged at {(round_, offset)}, it stands at {placed[1:3]}")
+            raise Violation(self, f"{session}:{seq} was acknowledged at {(round_, offset)}, but is at {placed[1:3]}")
         digest = world.truth.rounds[placed.round - 1].digest
         voters = [world.nodes[node] for node in world.truth.voters(world, len(world.truth.rounds))]
         holders = [node.id for node in voters if node.durable.get(placed.round) == digest or node.rot or node.is_lost]
         if len(holders) * 2 <= len(voters):
             raise Violation(self, f"{session}:{seq} was acknowledged while only {holders} hold its round")
-        if not world.cut_by_hand and world.seen(placed.offset, len(placed.block), line.node) != placed.block:
-            raise Violation(self, f"{session}:{seq} was acknowledged, but does not stand at byte {placed.offset}")
+        if not world.file_was_cut and world.seen(placed.offset, len(placed.block), connection.node) != placed.block:
+            raise Violation(self, f"{session}:{seq} was acknowledged, but is not at byte {placed.offset}")
 
 
 class RepliesInOrder(Checker):
     """On one connection the answers to a session come in the order of its numbers, each once (docs/PROTOCOL.md)."""
 
-    def on_ack(self, world: World, line: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
-        before = line.answered.get(session, 0)
+    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+        before = connection.answered.get(session, 0)
         if seq <= before:
-            raise Violation(self, f"{session}:{seq} was acknowledged behind {before} on the same connection")
-        line.answered[session] = seq
+            raise Violation(self, f"{session}:{seq} was acknowledged after {before} on the same connection")
+        connection.answered[session] = seq
 
 
 class SameMessage(Checker):
-    """Rule 58: what is acknowledged is the message that was sent here, not another one under its number; and nobody is refused
-    for his own message."""
+    """An acknowledgement is for the message that was sent, not for another one with its number; and a client that resends
+    its own message gets no conflict (invariant 58)."""
 
-    def on_ack(self, world: World, line: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
-        if not self._is_placed(world, line, session, seq):
-            raise Violation(self, f"{session}:{seq} was acknowledged, but another message stands under this number")
+    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+        if not self._is_placed(world, connection, session, seq):
+            raise Violation(self, f"{session}:{seq} was acknowledged, but another message has this number")
 
-    def on_refused(self, world: World, line: Line, session: str, seq: int, code: str) -> None:
-        if code == "conflict" and self._is_placed(world, line, session, seq):
+    def on_refused(self, world: World, connection: Line, session: str, seq: int, code: str) -> None:
+        if code == "conflict" and self._is_placed(world, connection, session, seq):
             raise Violation(self, f"{session}:{seq} was refused for another message, but it is the one that was decided")
 
-    def _is_placed(self, world: World, line: Line, session: str, seq: int) -> bool:
-        """Whether the message of this connection was decided, through whichever node."""
+    def _is_placed(self, world: World, connection: Line, session: str, seq: int) -> bool:
+        """Return True if the message of this connection was decided, through any node."""
         placed = world.truth.placed.get((session, seq))
-        return placed is not None and placed.block.split(b"\n")[1] == line.sent[session, seq].split(b"\n")[1]
+        return placed is not None and placed.block.split(b"\n")[1] == connection.sent[session, seq].split(b"\n")[1]
 
 
 class CurrentAnswers(Checker):
-    """Rule 57: a session's last number covers everything that was acknowledged before the question."""
+    """A session's reported last number covers everything acknowledged before the query (invariant 57)."""
 
-    def on_told(self, world: World, line: Line, session: str, last: int | None) -> None:
+    def on_last_seq(self, world: World, connection: Line, session: str, last: int | None) -> None:
         if last is None:
             return
-        if last < line.known:
-            raise Violation(self, f"node {line.node} says {last} of {session}, of which {line.known} was acknowledged before")
+        if last < connection.known:
+            raise Violation(
+                self, f"node {connection.node} says {last} of {session}, of which {connection.known} was acknowledged before"
+            )
         if last > world.truth.last.get(session, 0):
-            raise Violation(self, f"node {line.node} says {last} of {session}, which has {world.truth.last.get(session, 0)}")
+            raise Violation(
+                self, f"node {connection.node} says {last} of {session}, which has {world.truth.last.get(session, 0)}"
+            )
 
 
 class NothingLost(Checker):
-    """Promises 1 and 2 on the final file alone, line by line, without the nodes' code: each acknowledged block, once."""
+    """Each acknowledged block is in the final file exactly once (promises 1 and 2). Uses none of the nodes' code."""
 
     def at_end(self, world: World) -> None:
-        lines = world.content(world.complete[0]).decode().split("\n")
+        lines = world.content(world.member_file_owners[0]).decode().split("\n")
         blocks: dict[tuple[str, str], int] = {}
         for head, body in pairwise(lines):
             if head.startswith("Container "):
@@ -89,30 +93,30 @@ class NothingLost(Checker):
             body = f"Mensagem: client {session} time: {time} - message: {text}"
             count = found.pop(body, 0)
             if count > 1:
-                raise Violation(self, f"{session}:{seq} stands {count} times in the file")
+                raise Violation(self, f"{session}:{seq} occurs {count} times in the file")
             if not count and (session, seq) in world.acked:
                 raise Violation(self, f"{session}:{seq} was acknowledged and is not in the file")
         if found:
-            raise Violation(self, f"nobody sent {next(iter(found))!r}, which stands in the file")
+            raise Violation(self, f"nobody sent {next(iter(found))!r}, which is in the file")
 
 
 class RealTime(Checker):
-    """Promise 5: what was acknowledged before another message was sent stands before it."""
+    """A message that was acknowledged before another was sent precedes it in the file (promise 5)."""
 
     def at_end(self, world: World) -> None:
         placed = world.truth.placed
         latest_invoke = -1
-        for key in sorted(placed, key=lambda key: placed[key].place):
+        for key in sorted(placed, key=lambda key: placed[key].rank):
             acked = world.acked.get(key)
             if acked is not None and acked < latest_invoke:
-                raise Violation(self, f"{key}, acknowledged at {acked}, stands behind a message sent at {latest_invoke}")
+                raise Violation(self, f"{key}, acknowledged at {acked}, comes after a message sent at {latest_invoke}")
             latest_invoke = max(latest_invoke, world.invoked[key])
 
 
 class Converged(Checker):
-    """Promise 8: when all has healed, all nodes run, all clients are answered and all agree, sessions too (rule 34).
+    """Promise 8: when all has healed, all nodes run, all clients are answered and all agree, sessions too (invariant 34).
 
-    A node that miscounts what waits would one day answer nobody.
+    It also checks the counters of waiting messages: a node that miscounts would eventually stop answering.
     """
 
     def at_end(self, world: World) -> None:
@@ -141,5 +145,5 @@ class Converged(Checker):
 
 
 def promise_checkers() -> list[Checker]:
-    """One of each."""
+    """Return the checkers of this module."""
     return [AckedIsWritten(), RepliesInOrder(), SameMessage(), CurrentAnswers(), NothingLost(), RealTime(), Converged()]

@@ -1,6 +1,6 @@
 """Recorded trace hashes of some seeds, which reveal every change in the core's behaviour.
 
-`python -m tests.simulation --record` does that; review which seeds changed and why. `python -m tests.simulation.recorded`
+`python -m tests.simulation --record` updates them; review which seeds changed and why. `python -m tests.simulation.recorded`
 prints the hashes as they are now, as JSON, for comparing Pythons and hash seeds.
 """
 
@@ -17,12 +17,12 @@ SEEDS = (3, 19, 27, 44, 58, 96, 133, 211, 1433)  # in the last one, writers get 
 
 
 def now() -> dict[str, str]:
-    """The trace hash of each recorded seed, as the code is."""
+    """Compute the trace hash of each recorded seed with the current code."""
     return {str(seed): run_plan(Plan.draw(seed)).trace_hash for seed in SEEDS}
 
 
 def known() -> dict[str, str]:
-    """The recorded trace hashes."""
+    """Return the recorded trace hashes."""
     found: dict[str, str] = json.loads(FILE.read_text("utf-8"))
     return found
 

@@ -1,4 +1,4 @@
-"""The loss of a majority as a fault: a run ends in the middle of its other faults, and a second one continues what is left.
+"""Simulates the loss of a majority: one run stops amid its faults, and a second one continues from what is left.
 
 The real recovery code builds the second cluster. Its clients send all their messages again, under new faults, and all the
 usual checkers watch it.
@@ -26,7 +26,7 @@ from tests.simulation.plan import DEAD, VANISH, Plan
 from tests.simulation.process import SimNode
 from tests.simulation.world import World
 
-# A changed byte in the part of the file that no journal has cannot be noticed; lost and dead nodes are this module's own fault.
+# No journal covers old parts of the file, so changes there go unnoticed. Lost and dead nodes are injected by this module.
 LEFT_OUT = frozenset({"file_cut", "file_gone", "usurp", "wander", DEAD, VANISH})
 STAGED = "/staged/output.txt"
 
@@ -47,7 +47,7 @@ class RecoveredNode(SimNode):
 class RepeatingClient(SimClient):
     """Starts again with its first message, and sends the same text under each number as before the recovery."""
 
-    def _fill(self):
+    def _fill_window(self):
         world = self.world
         repeated = []
         while (self.session, self.next) in world.texts and len(self.unanswered) < world.plan.window:
@@ -56,7 +56,7 @@ class RepeatingClient(SimClient):
             repeated.append(self.next)
             self.next += 1
         self._send(repeated)
-        super()._fill()
+        super()._fill_window()
 
 
 def run_with_recovery(plan):
@@ -84,9 +84,18 @@ def recover(old, kept, *, keeps_shared_file=True):
         node.disk.faults.clear()
     old.shared.faults.clear()
     survivors = examine_nodes(old, kept)
-    holders = kept if old.plan.copies else [0] * keeps_shared_file
-    files = [OldFile(old.place(node)[0].mount(), old.place(node)[1], old.file_size(node)) for node in holders]
-    files = [file for file in files if file.size]
+    if old.plan.copies:
+        file_owners = kept
+    elif keeps_shared_file:
+        file_owners = [0]
+    else:
+        file_owners = []
+    files = []
+    for node in file_owners:
+        disk, path = old.file_location(node)
+        file = OldFile(disk.mount(), path, old.file_size(node))
+        if file.size:
+            files.append(file)
 
     new = World(replace(old.plan, seed=old.plan.seed + 1_000_000), client=RepeatingClient)
     new.nodes = [RecoveredNode(new, node.id) for node in new.nodes]
@@ -98,8 +107,8 @@ def recover(old, kept, *, keeps_shared_file=True):
     for node in new.nodes:
         node.disk.crash()  # all of it has to be durable
     _install(new, staging.content(STAGED), rebuilt.identities)
-    _tell_checkers(old, new)
-    _check_nothing_is_dropped(old, new, survivors, holders)
+    _initialize_checkers(old, new)
+    _check_nothing_is_dropped(old, new, survivors, file_owners)
     _check_old_members_are_refused(old, new, kept)
     return new, rebuilt.salvage
 
@@ -120,14 +129,14 @@ def _journal_of(node):
 
 def _install(world, content, identities):
     for node in world.nodes:
-        mark = identities[node.id].hex().encode() + b"\n" if node.id in identities else REPLACED
-        world.shared.put(f"/shared/.votesync/sim/node_{node.id}", mark)
+        marker = identities[node.id].hex().encode() + b"\n" if node.id in identities else REPLACED
+        world.shared.put(f"/shared/.votesync/sim/node_{node.id}", marker)
         if node.id in identities:
-            disk, path = world.place(node.id)
+            disk, path = world.file_location(node.id)
             disk.put(path, content)
 
 
-def _tell_checkers(old, new):
+def _initialize_checkers(old, new):
     """Feed the recovered log to `Truth`, which checks every message against what its client sent."""
     journal = _journal_of(new.nodes[0])
     checkpoints = journal.checkpoints()
@@ -147,20 +156,22 @@ def _tell_checkers(old, new):
             checker.furthest = len(new.truth.file)
 
 
-def _check_nothing_is_dropped(old, new, survivors, holders):
-    """Rule 110: each decided message that a surviving file or the furthest journal has keeps its place."""
+def _check_nothing_is_dropped(old, new, survivors, file_owners):
+    """Check that each decided message in a surviving file or the furthest journal keeps its offset (invariant 110)."""
     leader = furthest(survivors)
-    durable = {} if leader is None or old.nodes[leader.node].rot else old.nodes[leader.node].durable
+    durable = {}
+    if leader is not None and not old.nodes[leader.node].rot:
+        durable = old.nodes[leader.node].durable
     for name, placed in old.truth.placed.items():
         end = placed.offset + len(placed.block)
-        is_in_file = any(old.seen(0, end, node) == old.truth.file[:end] for node in holders)
+        is_in_file = any(old.seen(0, end, node) == old.truth.file[:end] for node in file_owners)
         is_in_journal = durable.get(placed.round) == old.truth.rounds[placed.round - 1].digest
         if (is_in_file or is_in_journal) and new.truth.file[placed.offset : end] != placed.block:
             raise Violation("Recovery", f"{name} survived, but is not at byte {placed.offset} of the recovered file")
 
 
 def _check_old_members_are_refused(old, new, kept):
-    """Rule 111: the new cluster accepts neither the frames nor the journals of the old one."""
+    """Check that the new cluster accepts neither the frames nor the journals of the old one (invariant 111)."""
     tag = new.nodes[0].config().cluster_tag
     for node in old.nodes:
         try:

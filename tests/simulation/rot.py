@@ -1,4 +1,4 @@
-"""Rot: one bit of a stopped node's journal flips, never where the journal cannot know better (docs/decisions/0004)."""
+"""Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (docs/decisions/0004)."""
 
 from __future__ import annotations
 
@@ -16,19 +16,20 @@ PROMISED = "/data/promised"
 
 
 def flip_somewhere(world: World, node: SimNode) -> bool:
-    """Flip one bit; whether there was anything to flip.
+    """Flip one bit on the node's disk. Return False if there was nothing to flip.
 
-    Of the state file at most one copy between two starts. Where power is lost too, never in the last fsynced frame:
+    At most one copy of the state is damaged between two starts. If the plan has power losses, the last fsynced frame is spared:
     with the unsynced watermark gone that looks like a torn write, which the decision record states as a limit.
     """
-    rng, disk = world.rng, node.disk
+    rng = world.rng
+    disk = node.disk
     segments = sorted(name for name in disk.names if "/journal/" in name and name.endswith(".log"))
-    what = rng.choice(("log", "log", "log", "state", "promised"))
-    if what == "state" and STATE in disk.names and not node.rotted_state:
+    target = rng.choice(("log", "log", "log", "state", "promised"))
+    if target == "state" and STATE in disk.names and not node.rotted_state:
         node.rotted_state = True
         disk.flip(STATE, rng.randrange(max(1, len(disk.content(STATE)))), rng.randrange(8))
         return True
-    if what == "promised" and PROMISED in disk.names and disk.content(PROMISED):
+    if target == "promised" and PROMISED in disk.names and disk.content(PROMISED):
         return _flip_watermark(node, rng.randrange(len(disk.content(PROMISED))), rng.randrange(8))
     checkpoints = sorted(name for name in disk.names if name.endswith((".checkpoint", ".base", ".index")))
     if checkpoints and rng.random() < 0.4:
@@ -62,16 +63,17 @@ def _flip_watermark(node: SimNode, offset: int, bit: int) -> bool:
 
 
 def flip_first_frame(node: SimNode) -> None:
-    """Flip a bit in the oldest frame of a stopped node's journal, where nobody can take it for a torn write."""
+    """Flip a bit in the oldest frame of a stopped node's journal, where it cannot be mistaken for a torn write."""
     name = min(name for name in node.disk.names if "/journal/" in name and name.endswith(".log"))
     node.disk.flip(name, sound_frames(node, name)[0][0] + 4, 0)
     node.rot += 1
 
 
 def sound_frames(node: SimNode, name: str) -> list[tuple[int, int]]:
-    """The sound frames of a segment as [start, end)."""
+    """Return the intact frames of a segment as [start, end)."""
     storage = node.disk.mount()
-    faults, node.disk.faults = node.disk.faults, []
+    faults = node.disk.faults
+    node.disk.faults = []
     try:
         handle = storage.open(name)
         owner = Owner(node.config().cluster_tag, node.id)

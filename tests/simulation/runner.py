@@ -1,4 +1,4 @@
-"""Runs plans: one, a range of seeds in several processes, or as long as it is told; shrinks and prints what fails."""
+"""Runs one plan, or a range of seeds in several processes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CHUNK = 10
 
 @dataclass(frozen=True)
 class Result:
-    """How one run ended; `broken` names the checker or the exception, None where all promises were kept."""
+    """The outcome of one run. `broken` names the checker or exception that failed it, or is None."""
 
     plan: Plan
     totals: Totals
@@ -32,20 +32,20 @@ class Result:
 
 
 def run_plan(plan: Plan, made: Callable[[Plan], World] = World) -> Result:
-    """One run; an exception that stops a node for good breaks a promise too."""
+    """Run one plan. An exception that would stop a node permanently also counts as a failure."""
     world = made(plan)
     try:
         world.run()
     except Violation as violation:
-        return _broken(world, violation.checker, str(violation))
-    except Exception as error:  # noqa: BLE001 - whatever it is, it would have stopped a node, and the seed must be told
-        where = traceback.extract_tb(error.__traceback__)[-1]
-        place = f"{where.filename.rpartition('/')[2]}:{where.lineno} in {where.name}"
-        return _broken(world, type(error).__name__, f"a node stopped: {type(error).__name__}: {error} ({place})")
+        return _failed_result(world, violation.checker, str(violation))
+    except Exception as error:  # noqa: BLE001 - any exception would have stopped a node, and must be reported with its seed
+        frame = traceback.extract_tb(error.__traceback__)[-1]
+        location = f"{frame.filename.rpartition('/')[2]}:{frame.lineno} in {frame.name}"
+        return _failed_result(world, type(error).__name__, f"a node stopped: {type(error).__name__}: {error} ({location})")
     return Result(plan, world.totals, world.trace_hash)
 
 
-def _broken(world: World, name: str, text: str) -> Result:
+def _failed_result(world: World, name: str, text: str) -> Result:
     return Result(world.plan, world.totals, world.trace_hash, name, text, tuple(world.lines))
 
 
@@ -59,7 +59,8 @@ class Batch:
 
 def run_seeds(seeds: Iterable[int], copies: bool = False) -> Batch:
     """Run these seeds one after the other; `copies`: each node has a copy of the file."""
-    totals, failed = Totals(), []
+    totals = Totals()
+    failed = []
     for seed in seeds:
         result = run_plan(Plan.draw(seed, copies=copies))
         totals.add(result.totals)
@@ -73,23 +74,25 @@ def run_many(
     last: int | None,
     jobs: int,
     seconds: float | None = None,
-    told: Callable[[Batch], None] | None = None,
+    on_batch: Callable[[Batch], None] | None = None,
     *,
     copies: bool = False,
 ) -> Batch:
-    """Run the seeds from `first` to before `last` (None: without end) in `jobs` processes, at most for `seconds`.
+    """Run the seeds in `range(first, last)` in `jobs` processes, for at most `seconds`. `last` may be None for no end.
 
-    `told` hears of each few seeds as soon as they are done. `copies`: each node has a copy of the file.
+    `on_batch` is called with each batch as soon as it is done. With `copies`, each node has its own copy of the file.
     """
     deadline = None if seconds is None else time.monotonic() + seconds
-    totals, failed = Totals(), list[Result]()
+    totals = Totals()
+    failed = list[Result]()
     chunks = _chunks(first, last, deadline)
     run = partial(run_seeds, copies=copies)
-    for batch in map(run, chunks) if jobs == 1 else _in_processes(run, chunks, jobs):
+    batches = map(run, chunks) if jobs == 1 else _run_in_processes(run, chunks, jobs)
+    for batch in batches:
         totals.add(batch.totals)
         failed.extend(batch.failed)
-        if told is not None:
-            told(batch)
+        if on_batch is not None:
+            on_batch(batch)
     return Batch(totals, tuple(sorted(failed, key=lambda result: result.plan.seed)))
 
 
@@ -100,7 +103,7 @@ def _chunks(first: int, last: int | None, deadline: float | None) -> Iterator[ra
         first = end
 
 
-def _in_processes(run: Callable[[range], Batch], chunks: Iterator[range], jobs: int) -> Iterator[Batch]:
+def _run_in_processes(run: Callable[[range], Batch], chunks: Iterator[range], jobs: int) -> Iterator[Batch]:
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(jobs, context) as pool:
         waiting = {pool.submit(run, chunk) for chunk in islice(chunks, 2 * jobs)}

@@ -12,12 +12,12 @@ Link = tuple[int, int]
 
 
 def all_links(nodes: int) -> frozenset[Link]:
-    """Every directed link."""
+    """Return every directed link."""
     return frozenset(permutations(range(nodes), 2))
 
 
 def both_ways(pairs: Iterable[Link]) -> set[Link]:
-    """Undirected links as directed ones."""
+    """Return both directions of each link."""
     return {link for a, b in pairs for link in ((a, b), (b, a))}
 
 
@@ -34,29 +34,29 @@ def undirected_graphs(nodes: int) -> Iterator[frozenset[Link]]:
 
 def _subsets(links: list[Link]) -> Iterator[frozenset[Link]]:
     for bits in range(1 << len(links)):
-        yield frozenset(link for at, link in enumerate(links) if bits >> at & 1)
+        yield frozenset(link for position, link in enumerate(links) if bits >> position & 1)
 
 
 def connected_majority(nodes: int, links: Iterable[Link]) -> int | None:
-    """A node that exchanges messages both ways with a majority, itself included; None where there is none.
+    """Return a node that exchanges messages both ways with a majority, itself included, or None.
 
-    That is what a leader needs (rule 32); a majority that is connected only through third nodes has no leader.
+    That is what a leader needs (invariant 32); a majority that is connected only through third nodes has no leader.
     """
-    there = set(links)
+    working = set(links)
     for node in range(nodes):
-        near = sum((node, other) in there and (other, node) in there for other in range(nodes) if other != node)
-        if near + 1 >= majority(nodes):
+        neighbors = sum((node, other) in working and (other, node) in working for other in range(nodes) if other != node)
+        if neighbors + 1 >= majority(nodes):
             return node
     return None
 
 
-# --- shapes: from the nodes, shuffled, to the links that stay ---
+# --- shapes: each takes the shuffled nodes and returns the links that keep working ---
 
 
 def _split(order: list[int], rng: random.Random) -> set[Link]:
     """Two sides, with or without a majority on either."""
-    at = rng.randint(1, max(1, len(order) - 1))
-    return _groups([order[:at], order[at:]])
+    boundary = rng.randint(1, max(1, len(order) - 1))
+    return _groups([order[:boundary], order[boundary:]])
 
 
 def _islands(order: list[int], rng: random.Random) -> set[Link]:
@@ -69,8 +69,8 @@ def _islands(order: list[int], rng: random.Random) -> set[Link]:
 
 def _bridge(order: list[int], rng: random.Random) -> set[Link]:
     """Two sides that share one node."""
-    at = rng.randint(0, len(order) - 1)
-    return _groups([order[: at + 1], order[at:]])
+    boundary = rng.randint(0, len(order) - 1)
+    return _groups([order[: boundary + 1], order[boundary:]])
 
 
 def _ring(order: list[int], rng: random.Random) -> set[Link]:
@@ -90,22 +90,22 @@ def _star(order: list[int], rng: random.Random) -> set[Link]:
 
 
 def _deaf(order: list[int], rng: random.Random) -> set[Link]:
-    """One node hears nobody."""
+    """One node receives nothing."""
     return {link for link in permutations(order, 2) if link[1] != order[0]}
 
 
 def _mute(order: list[int], rng: random.Random) -> set[Link]:
-    """One node is heard by nobody."""
+    """One node can send nothing."""
     return {link for link in permutations(order, 2) if link[0] != order[0]}
 
 
 def _half_split(order: list[int], rng: random.Random) -> set[Link]:
-    """Two sides; only one of them hears the other."""
-    at = rng.randint(1, max(1, len(order) - 1))
-    return _groups([order[:at], order[at:]]) | {(a, b) for a in order[:at] for b in order[at:]}
+    """Two sides, with messages passing in one direction only."""
+    boundary = rng.randint(1, max(1, len(order) - 1))
+    return _groups([order[:boundary], order[boundary:]]) | {(a, b) for a in order[:boundary] for b in order[boundary:]}
 
 
-def _some(order: list[int], rng: random.Random) -> set[Link]:
+def _random_graph(order: list[int], rng: random.Random) -> set[Link]:
     """Any directed graph."""
     return {link for link in permutations(order, 2) if rng.random() < 0.6}
 
@@ -125,12 +125,12 @@ SHAPES: dict[str, Callable[[list[int], random.Random], set[Link]]] = {
     "deaf": _deaf,
     "mute": _mute,
     "half_split": _half_split,
-    "some": _some,
+    "some": _random_graph,
 }
 
 
 def draw_cut(nodes: int, rng: random.Random) -> tuple[str, frozenset[Link]]:
-    """A shape by name, and the links that it cuts."""
+    """Draw a shape. Return its name and the links that it cuts."""
     name = rng.choice(sorted(SHAPES))
     order = list(range(nodes))
     rng.shuffle(order)

@@ -15,18 +15,19 @@ TRIES = 4  # a smaller plan is another run; so a few seeds are tried for each
 
 
 def shrink(failed: Result, seconds: float = 60.0, run: Callable[[Plan], Result] = run_plan) -> Result:
-    """The smallest plan that was found to break the same promise within `seconds`, as it ended."""
+    """Return the result of the smallest plan found within `seconds` that breaks the same promise."""
     deadline = time.monotonic() + seconds
     best = failed
-    again = True
-    while again:
-        again = False
-        for smaller in _smaller(best.plan):
+    improved = True
+    while improved:
+        improved = False
+        for smaller in _smaller_plans(best.plan):
             found = _first_failing(smaller, failed.broken, deadline, run)
             if time.monotonic() > deadline:
                 return found or best
             if found is not None:
-                best, again = found, True
+                best = found
+                improved = True
                 break
     return best
 
@@ -41,8 +42,8 @@ def _first_failing(plan: Plan, broken: str | None, deadline: float, run: Callabl
     return None
 
 
-def _smaller(plan: Plan) -> Iterator[Plan]:
-    """Plans that are one step simpler, the largest steps first."""
+def _smaller_plans(plan: Plan) -> Iterator[Plan]:
+    """Yield plans that are one step simpler, the largest steps first."""
     kinds = sorted(plan.kinds)
     if len(kinds) > 3:
         half = len(kinds) // 2
@@ -69,7 +70,7 @@ def _smaller(plan: Plan) -> Iterator[Plan]:
 
 
 def explain(result: Result, seconds: float) -> list[str]:
-    """What a maintainer needs: what broke, the command that replays it, and the same for a smaller plan."""
+    """Return a report: what broke, the command that replays it, and the same for a smaller plan."""
     lines = [
         f"seed {result.plan.seed}: {result.text}",
         f"  replay: make sim SEED={result.plan.seed}{' COPIES=1' * result.plan.copies}   (trace hash {result.trace_hash})",

@@ -34,8 +34,8 @@ def running(messages=60, **changes):
 
 
 def harm(node, offset):
-    node.world.cut_by_hand = True
-    node.world.unsure.add(node.id)
+    node.world.file_was_cut = True
+    node.world.damaged_copies.add(node.id)
     node.disk.flip(COPY, offset)
 
 
@@ -332,7 +332,7 @@ def test_rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_
         node = world.followers[-1]
         world.leave_behind(node)
         node.boot()
-        node.storage.doom = Doom(call, number // 2, ("before", "after")[number % 2])
+        node.storage.planned_death = Doom(call, number // 2, ("before", "after")[number % 2])
         world.after(SECOND, lambda world=world: more(world.clients[0], 30))
         world.until(lambda node=node, end=world.now + 4 * SECOND: node.core is None or node.world.now > end)
         if node.core is not None:
@@ -371,7 +371,7 @@ def test_rule_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies(damage
 
 def test_rule_97_a_node_says_what_it_lacks_if_no_other_copy_has_it():
     world = running(nodes=1)
-    world.cut_by_hand = True
+    world.file_was_cut = True
     world.nodes[0].disk.mount().unlink(COPY)
     world.wait(3 * SECOND)
     assert "output.txt lacks bytes 0 to" in health_of(world.nodes[0].state)[1]

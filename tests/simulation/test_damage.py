@@ -158,7 +158,7 @@ def test_rule_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
         world = running(10, **NO_CHECKPOINTS)
         node = world.followers[0]
         flip_round(node, 5)
-        node.storage.doom = Doom(call, number // 2, ("before", "after")[number % 2])
+        node.storage.planned_death = Doom(call, number // 2, ("before", "after")[number % 2])
         world.until(lambda node=node: node.core is None or count(node, "repaired_journal"))
         if node.core is not None:
             break
@@ -268,7 +268,7 @@ def test_rule_105_a_copy_is_repaired_from_the_journal_before_its_rounds_are_dele
     world = running(0, nodes=1, window=1)
     node = world.nodes[0]
     node.state.file.sync_at = node.state.now  # from here on, the copy is fsynced but never compared with the journal
-    node.duties._compare = lambda order: None
+    node.executor._compare = lambda order: None
     harm(node, 100)
     world.write(40)
     assert node.state.log.base.end > 100
@@ -282,7 +282,7 @@ def test_rule_105_a_copy_is_checked_before_a_fetched_checkpoint_replaces_the_jou
     away = world.followers[0]
     world.leave_behind(away)
     away.boot()
-    away.duties._compare = lambda order: None if order.scrub else type(away.duties)._compare(away.duties, order)
+    away.executor._compare = lambda order: None if order.scrub else type(away.executor)._compare(away.executor, order)
     offset = away.state.log.base.end + 10
     harm(away, offset)
     world.until(lambda: events(away, "installed"))

@@ -53,7 +53,7 @@ def check_law(world):
 
 
 def fail_writes(world, node):
-    disk, path = world.place(node.id)
+    disk, path = world.file_location(node.id)
     disk.fail("pwrite", errno.EIO, times=1 << 30, path=path)
 
 
@@ -87,7 +87,7 @@ def test_rule_99_no_node_is_healthy_while_none_can_write_the_file(copies):
         world.wait(SECOND // 10)
         assert {diagnose(node.state).code for node in world.nodes} == {"unavailable"}, "also between two leaders"
     for node in world.nodes:
-        world.place(node.id)[0].faults.clear()
+        world.file_location(node.id)[0].faults.clear()
     world.wait(3 * SECOND)
     assert check_law(world) == {}
 

@@ -17,7 +17,7 @@ class Sender(SimClient):
 
     patience = 10 * SECOND
 
-    def _text(self) -> str:
+    def _draw_text(self) -> str:
         return "x" * 16_000
 
 

@@ -15,8 +15,8 @@ HOUR = 3600 * SECOND
 
 class Month(LongLived):
     def _read_later(self):
-        for node in self.holders:
-            self.tell.on_read(self.content(node), node)
+        for node in self.file_owners:
+            self.notify.on_read(self.content(node), node)
         self.after(HOUR, self._read_later)
 
     def work(self, hours):

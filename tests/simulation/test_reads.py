@@ -36,7 +36,7 @@ class CurrentReads(Checker):
             raise Violation(self, f"node {node.id} says that the log ends at {end}, but {required} bytes were known")
         self.known_end = max(self.known_end, end)
         self.answered += end > 0
-        if world.cut_by_hand or node.id in world.unsure or node.rot:  # the file is damaged from outside
+        if world.file_was_cut or node.id in world.damaged_copies or node.rot:  # the file is damaged from outside
             return
         readable = readable_end(node.state)
         if world.seen(0, readable, node.id) != world.truth.file[:readable]:

@@ -29,7 +29,7 @@ def send_more(world, count):
 
 def finish(world, messages):
     """Let the client repeat all its messages; the checkers see to it that each is in the file once."""
-    world.clients[0].most = messages
+    world.clients[0].message_limit = messages
     world.run()
     assert world.truth.last == {"c0": messages}
 

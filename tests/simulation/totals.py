@@ -11,7 +11,7 @@ from tests.simulation.plan import SECOND
 
 @dataclass
 class Totals:
-    """Counts; `add` joins those of another run."""
+    """The counters of one or more runs."""
 
     seeds: int = 0
     events: int = 0
@@ -31,16 +31,17 @@ class Totals:
     sizes: Counter[int] = field(default_factory=Counter)
 
     def add(self, other: Totals) -> None:
-        """Join."""
-        for each in fields(self):
-            mine, theirs = getattr(self, each.name), getattr(other, each.name)
+        """Add the counters of another run."""
+        for counter_field in fields(self):
+            mine = getattr(self, counter_field.name)
+            theirs = getattr(other, counter_field.name)
             if isinstance(mine, Counter):
                 mine.update(theirs)
             else:
-                setattr(self, each.name, mine + theirs)
+                setattr(self, counter_field.name, mine + theirs)
 
     def lines(self) -> list[str]:
-        """As text, a line a subject."""
+        """Return a summary with one line per subject."""
         happened = self.happened
         return [
             f"{self.seeds:,} seeds, {self.events:,} events, {self.steps:,} steps of cores, {self.virtual_us // SECOND:,} s of"

@@ -1,6 +1,6 @@
-"""What was decided, gathered from all nodes: the log, the file that follows from it, and where each message stands.
+"""What was decided, collected from all nodes: the log, the file that follows from it, and the position of each message.
 
-The file is rendered here anew, straight from the format in docs/PROTOCOL.md, so that a wrong rendering in the nodes is noticed.
+The file is rendered independently from the format in docs/PROTOCOL.md, so that a wrong rendering in the nodes is noticed.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ SEPARATOR = b"#" * 56 + b"\n"
 
 
 class Placed(NamedTuple):
-    """Where a message stands: its place among all messages, its round, and its block's first byte in the file."""
+    """The position of a message: its rank among all messages, its round, and the offset of its block in the file."""
 
-    place: int
+    rank: int
     round: int
     offset: int
     block: bytes
 
 
 def block_of(node: int, session: str, time: int, text: str) -> bytes:
-    """The two lines of a native message, as docs/PROTOCOL.md describes them."""
+    """Return the two lines of a native message, as docs/PROTOCOL.md describes them."""
     return f"Container {node} \nMensagem: client {session} time: {time} - message: {text}\n".encode()
 
 
 class Truth(Checker):
     """Promises 2, 3 and 4: a decided round never changes, all nodes decide the same, and it holds what clients sent.
 
-    Rules 35, 36 and 38: each message once, a session in seq order, the messages of a round sorted.
+    Invariants 35, 36 and 38: each message once, a session in seq order, the messages of a round sorted.
     """
 
     def __init__(self) -> None:
         self.rounds: list[Round] = []
-        self.terms: list[int] = []  # the term of the node that was the first to take the round for decided
+        self.terms: list[int] = []  # for each round, the term of the first node that considered it decided
         self.ends: list[int] = [0]  # ends[n]: the size of the file when round n is written
         self.file = bytearray()
         self.placed: dict[tuple[str, int], Placed] = {}
@@ -48,14 +48,14 @@ class Truth(Checker):
         self.lists: list[tuple[int, tuple[Member, ...]]] = []  # decided lists of members, each with its round
 
     def voters(self, world: World, index: int) -> list[int]:
-        """Those whose majority decides round `index`: of the last list that is not behind it (rule 77)."""
+        """Return the voters for round `index`: those of the last member list at or before it (invariant 77)."""
         for listed, members in reversed(self.lists):
             if listed <= index:
                 return [member.seat for member in members if member.voter]
         return list(range(world.plan.nodes))
 
     def on_boot(self, world: World, node: SimNode, before: dict[int, bytes]) -> None:
-        """What a node takes for decided when it starts was decided (rule 23)."""
+        """Check that the rounds a node considers decided at startup were decided (invariant 23)."""
         log = node.state.log
         if log.decided > len(self.rounds):
             raise Violation(self, f"node {node.id} starts with {log.decided} decided rounds of {len(self.rounds)}")
@@ -73,7 +73,7 @@ class Truth(Checker):
             raise Violation(self, f"round {round_.index} is decided before {len(self.rounds) + 1}")
         if round_.offset != len(self.file):
             raise Violation(self, f"round {round_.index} starts at {round_.offset}, not at {len(self.file)}")
-        self._take(world, round_)
+        self._append_messages(world, round_)
         self.rounds.append(round_)
         if round_.members:
             self.lists.append((round_.index, round_.members))
@@ -82,7 +82,8 @@ class Truth(Checker):
         if round_.end != len(self.file):
             raise Violation(self, f"round {round_.index} ends at {round_.end}, but its text at {len(self.file)}")
 
-    def _take(self, world: World, round_: Round) -> None:
+    def _append_messages(self, world: World, round_: Round) -> None:
+        """Check the messages of a newly decided round, and append them to the expected file."""
         before: tuple[int, int, str, int] | None = None
         for message in messages_of(round_):
             name = f"{message.session}:{message.seq}"

@@ -1,7 +1,7 @@
-"""The mistake that was found in Raft's single-server changes in 2015, as schedules: two leaders change the same list.
+"""Scripts for the bug found in 2015 in Raft's single-server membership changes: two leaders change the same list.
 
 The first one is cut off with its new list. The second one, elected by the old list, would decide another one with two nodes.
-Then the first one comes back, and two other nodes are enough for its own. Rule 78 stops the second one.
+Then the first one comes back, and two other nodes are enough for its own. Invariant 78 stops the second one.
 """
 
 from __future__ import annotations
@@ -20,56 +20,57 @@ if TYPE_CHECKING:
     from tests.simulation.process import SimNode
     from tests.simulation.world import World
 
-ADD, REMOVE = "add", "remove"
+ADD = "add"
+REMOVE = "remove"
 HISTORIES = ("add remove", "add add", "remove remove", "remove add")  # what the first leader does, and the second one
 LIMIT = 60 * SECOND
 
 
 def plan(seed: int, history: str) -> Plan:
-    """Four members, and a node for each of two leaders to add."""
+    """Return a plan with four members, and a spare node for each of the two leaders to add."""
     return Plan.calm(seed, nodes=4, spares=2, clients=2, history=history)
 
 
 def play(world: World) -> None:
-    """Let the plan's history happen.
+    """Run the script of the plan's history.
 
-    Raises: Violation, also where the nodes do not play their parts.
+    Raises: Violation, also if the nodes do not reach the states that the script needs.
     """
     first, second = world.plan.history.split()
     old, *others = settled(world)
-    mine, other = world.nodes[world.plan.nodes :]  # whom the first leader adds, and the second one
-    for spare, change in ((mine, first), (other, second)):
+    first_spare, second_spare = world.nodes[world.plan.nodes :]  # the spare that each leader may add
+    for spare, change in ((first_spare, first), (second_spare, second)):
         if change == ADD:
-            _learn(world, old, spare)
-    witness = others.pop()  # it votes for both leaders, takes nothing from the second one, and does not stand itself
-    _wish(old, first, mine, others[0])
+            _add_learner(world, old, spare)
+    witness = others.pop()  # votes for both leaders, gets no rounds from the second, and is never a candidate
+    _request_change(old, first, first_spare, others[0])
     until(world, lambda: old.state.log.listed > old.state.log.decided, "the first leader changes the members")
-    split(world, [old, mine], [*others, witness, other])
+    split(world, [old, first_spare], [*others, witness, second_spare])
     world.network.lose = lambda link, message: _is_kept_from(witness, link, message)
     more(world.clients[1], 5)
     until(world, lambda: any(_is_elected(node) for node in others), "there is a second leader")
     new = next(node for node in others if _is_elected(node))
-    _wish(new, second, other, old)
+    _request_change(new, second, second_spare, old)
     let_pass(world, 2 * SECOND)
     world.network.lose = None
-    split(world, [old, mine, witness], [*others, other])
-    back = (old, mine)  # both have the first leader's list
-    until(world, lambda: any(node.state.leads for node in back), "the first leader's list elects somebody")
+    split(world, [old, first_spare, witness], [*others, second_spare])
+    first_side = (old, first_spare)  # both have the first leader's list
+    until(world, lambda: any(node.state.leads for node in first_side), "the first leader's list elects somebody")
     more(world.clients[0], 5)
     let_pass(world, 2 * SECOND)
     world.network.heal()
 
 
 def settled(world: World) -> list[SimNode]:
-    """The first members, all with the same log; the leader is the first one."""
+    """Wait until the initial members have the same log. Return them, the leader first."""
     until(world, world.settled, "the cluster starts")
     members = world.nodes[: world.plan.nodes]
     return sorted(members, key=lambda node: not node.state.leads)
 
 
-def _learn(world: World, leader: SimNode, spare: SimNode) -> None:
-    """A new node is a learner, and sleeps before it has kept up for long enough to vote."""
-    _change(leader, Change(spare.id, f"node:{spare.id}"))
+def _add_learner(world: World, leader: SimNode, spare: SimNode) -> None:
+    """Add a node as a learner, and pause it before it has kept up long enough to become a voter."""
+    _start_change(leader, Change(spare.id, f"node:{spare.id}"))
     awake = [*world.nodes[: world.plan.nodes], spare]
     until(world, lambda: all(_is_listed(node, spare) for node in awake), f"node {spare.id} learns")
     spare.pause(True)
@@ -80,16 +81,16 @@ def _is_listed(node: SimNode, spare: SimNode) -> bool:
     return spare.id in [member.seat for member in log.members] and log.decided == log.last.index
 
 
-def _wish(leader: SimNode, change: str, spare: SimNode, member: SimNode) -> None:
-    """A leader is to make its learner a voter, or to remove a member."""
+def _request_change(leader: SimNode, change: str, spare: SimNode, member: SimNode) -> None:
+    """Make a leader promote its learner, or remove a member."""
     if change == ADD:
         spare.pause(False)
     else:
-        _change(leader, Change(member.id, None))
+        _start_change(leader, Change(member.id, None))
 
 
-def _change(leader: SimNode, change: Change) -> None:
-    """As if the operator had asked for it; but here, nothing except rule 78 stands in the way."""
+def _start_change(leader: SimNode, change: Change) -> None:
+    """Start a membership change directly, bypassing every check except invariant 78."""
     assert isinstance(leader.state.role, Leader)
     leader.state.links.seats.add(change.seat)
     leader.state.role.change = change
@@ -105,24 +106,24 @@ def _is_kept_from(witness: SimNode, link: Link, message: PeerMessage) -> bool:
     return link[0] == witness.id and isinstance(message, VoteRequest)
 
 
-def split(world: World, one: list[SimNode], rest: list[SimNode]) -> None:
-    """Cut the links between these and those, and no others."""
+def split(world: World, side: list[SimNode], other_side: list[SimNode]) -> None:
+    """Cut the links between two groups of nodes, and heal all others."""
     world.network.heal()
-    world.network.cut(both_ways((here.id, there.id) for here in one for there in rest))
+    world.network.cut(both_ways((here.id, there.id) for here in side for there in other_side))
 
 
 def let_pass(world: World, ticks: int) -> None:
-    """Let time pass."""
+    """Run the simulation for `ticks`."""
     end = world.now + ticks
     world.run_until(lambda: world.now >= end)
 
 
-def until(world: World, is_so: Callable[[], bool], what: str) -> None:
-    """Let time pass until something is so.
+def until(world: World, condition: Callable[[], bool], what: str) -> None:
+    """Run the simulation until a condition holds.
 
     Raises: Violation if that takes too long.
     """
     end = world.now + LIMIT
-    world.run_until(lambda: is_so() or world.now > end)
-    if not is_so():
-        raise Violation("History", f"{world.plan.history}: it does not come so far that {what}")
+    world.run_until(lambda: condition() or world.now > end)
+    if not condition():
+        raise Violation("History", f"{world.plan.history}: timed out waiting until {what}")

@@ -1,7 +1,7 @@
-"""The deterministic world: one thread, virtual time, one seed; real core, duties, journal and shared file.
+"""The deterministic simulator: one thread, virtual time and one seed, with the real core, executor, journal and file.
 
-The world holds the network, the disks, the clocks and the clients; `faults` breaks them while the run lasts, and the
-checkers watch. The same plan gives the same trace hash on every Python and hash seed.
+`World` holds the network, the disks, the clocks and the clients. `faults` injects failures during the run, and the
+checkers observe it. The same plan gives the same trace hash on every Python version and with every hash seed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ COUNTED = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", 
 
 
 class World:
-    """Everything outside the nodes, and the run itself."""
+    """The environment of the nodes, and the event loop that drives a run. All times are in microseconds."""
 
     def __init__(
         self,
@@ -47,22 +47,22 @@ class World:
         self.rng = random.Random(f"world {plan.seed}")
         self.reader = random.Random(f"reader {plan.seed}")
         self.now = 0
-        self.think_ms = max(plan.think_ms, 600 if "endless" in plan.kinds else 0)  # clients wait so long before they go on
+        self.think_ms = max(plan.think_ms, 600 if "endless" in plan.kinds else 0)  # a client's longest pause
         self.totals = Totals(seeds=1, sizes=Counter({plan.nodes: 1}))
-        self.cut_by_hand = False  # somebody has cut or removed the shared file: it may have become shorter
-        self.unsure: set[NodeId] = set()  # copies that lost power or were changed, until they are repaired
-        self.power_lost = False  # what was not synced in the shared file may be missing, until a leader has repaired it
+        self.file_was_cut = False  # the file was truncated or removed from outside, so it may have shrunk
+        self.damaged_copies: set[NodeId] = set()  # copies that lost power or were changed, until they are repaired
+        self.power_lost = False  # unsynced parts of the shared file may be missing until a leader repairs it
         self.lines: deque[str] = deque(maxlen=kept)
-        self._events: list[tuple[int, int, Callable[[], None]]] = []
-        self._numbers = 0
+        self._events: list[tuple[int, int, Callable[[], None]]] = []  # a heap of (due time, tie breaker, action)
+        self._event_count = 0
         self._hash = hashlib.blake2b(digest_size=16)
         self.truth = Truth()
         self.checkers: list[Checker] = [self.truth, *log_checkers(), *file_checkers(), *promise_checkers()]
         self.checkers += [*health_checkers(), *extra]
-        self.tell = Tell(self, self.checkers)
-        self.texts: dict[tuple[str, int], tuple[int, str]] = {}  # (session, seq) -> (time, text), all that clients sent
-        self.invoked: dict[tuple[str, int], int] = {}
-        self.acked: dict[tuple[str, int], int] = {}
+        self.notify = Tell(self, self.checkers)
+        self.texts: dict[tuple[str, int], tuple[int, str]] = {}  # (session, seq) -> (time, text) of every message sent
+        self.invoked: dict[tuple[str, int], int] = {}  # (session, seq) -> when it was first sent
+        self.acked: dict[tuple[str, int], int] = {}  # (session, seq) -> when it was acknowledged
         self.shared = SimDisk(random.Random(f"shared {plan.seed}"))
         self.network = Network(self)
         self.nodes = [SimNode(self, node) for node in range(plan.nodes + plan.spares)]
@@ -75,9 +75,9 @@ class World:
     # --- the run ---
 
     def run(self) -> None:
-        """Start everything, break it until `fault_until`, heal it, and wait until all clients are answered.
+        """Start everything, inject faults until `fault_until`, heal them, and wait until all clients are answered.
 
-        Raises: Violation; whatever stops a node for good.
+        Raises: Violation, or any exception that would stop a node permanently.
         """
         from tests.simulation.faults import FaultMaker
         from tests.simulation.histories import play
@@ -94,7 +94,7 @@ class World:
         self.finish()
 
     def start(self) -> None:
-        """The nodes boot, the clients begin, somebody reads the file now and then."""
+        """Schedule the start of the nodes, the clients and the reader of the file."""
         for node in self.nodes:
             self.after(self.rng.randint(0, 50) * MILLI, node.boot)
         for client in self.clients:
@@ -102,15 +102,17 @@ class World:
         self._read_later()
 
     def finish(self) -> None:
-        """Everything has healed: ask the checkers, close the trace hash."""
-        self.tell.at_end()
+        """Run the final checks, and complete the totals and the trace hash."""
+        self.notify.at_end()
         totals = self.totals
-        totals.virtual_us, totals.sent, totals.decided = self.now, self.network.sent, len(self.truth.rounds)
+        totals.virtual_us = self.now
+        totals.sent = self.network.sent
+        totals.decided = len(self.truth.rounds)
         fingerprint = (self.rng.random(), self.now, totals.events, totals.steps, totals.sent, totals.acked)
         self._hash.update(repr(fingerprint).encode() + self.content())
 
     def run_until(self, done: Callable[[], bool]) -> bool:
-        """Let time pass until `done`, asked after each event; whether it came."""
+        """Run events until `done()` is true. Return False if the events ran out first."""
         events = self._events
         while not (finished := done()) and events:
             due, _, action = heapq.heappop(events)
@@ -121,18 +123,18 @@ class World:
         return finished
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
-        """Do something `delay` microseconds from now."""
-        self._numbers += 1
-        heapq.heappush(self._events, (self.now + delay, self._numbers, action))
+        """Schedule `action` to run `delay` microseconds from now."""
+        self._event_count += 1
+        heapq.heappush(self._events, (self.now + delay, self._event_count, action))
 
     def wait(self, delay: int) -> None:
-        """Let the world go on for so long from within an event; what is due meanwhile happens now."""
+        """Advance time by `delay` from within an event, running the events that become due."""
         end = self.now + delay
         self.after(delay, lambda: None)
         self.run_until(lambda: self.now >= end)
 
     def settled(self) -> bool:
-        """Whether all clients are answered, all nodes run and hold the same decided log, and the file shows it."""
+        """Return True if all clients are answered, all nodes run with the same decided log, and the files match it."""
         if not all(client.finished for client in self.clients):
             return False
         end = len(self.truth.rounds)
@@ -146,16 +148,16 @@ class World:
             log = node.core.state.log
             if not log.decided == end == log.last.index:
                 return False
-        return all(self.content(node) == bytes(self.truth.file) for node in self.complete)
+        return all(self.content(node) == bytes(self.truth.file) for node in self.member_file_owners)
 
     # --- the trace ---
 
     def trace(self, node: NodeId, event: dict[str, Any]) -> None:
-        """Everything that happens goes into the trace hash."""
+        """Add an event to the trace, its hash and the totals."""
         if event["event"] == "state":  # it only repeats what the other events have caused
             return
-        kept = {name: value for name, value in event.items() if name != "persist_us"}
-        line = f"{self.now} {node} {json.dumps(kept, sort_keys=True)}"
+        recorded = {name: value for name, value in event.items() if name != "persist_us"}
+        line = f"{self.now} {node} {json.dumps(recorded, sort_keys=True)}"
         self._hash.update(line.encode())
         self.lines.append(line)
         kind = event["event"]
@@ -170,50 +172,52 @@ class World:
     # --- the file: one that is shared, or a copy for each node ---
 
     @property
-    def holders(self) -> range:
-        """A node for each file."""
+    def file_owners(self) -> range:
+        """One node id for each output file: all nodes if each has a copy, otherwise only node 0."""
         return range(len(self.nodes) if self.plan.copies else 1)
 
     @property
-    def complete(self) -> list[NodeId]:
-        """The same, without the copies of those that are no members and get no rounds any more."""
-        return [node for node in self.holders if not self.plan.copies or self.nodes[node].is_member]
+    def member_file_owners(self) -> list[NodeId]:
+        """The `file_owners` whose file must be complete. A node that is not a member receives no more rounds."""
+        return [node for node in self.file_owners if not self.plan.copies or self.nodes[node].is_member]
 
-    def place(self, node: NodeId) -> tuple[SimDisk, str]:
-        """Where the file is that a node writes."""
-        return (self.nodes[node].disk, COPY) if self.plan.copies else (self.shared, OUTPUT)
+    def file_location(self, node: NodeId) -> tuple[SimDisk, str]:
+        """Return the disk and the path of the file that a node writes."""
+        if self.plan.copies:
+            return self.nodes[node].disk, COPY
+        return self.shared, OUTPUT
 
     def file_of(self, node: NodeId) -> File | None:
-        """The file that a node writes."""
-        disk, path = self.place(node)
+        """Return the file that a node writes, or None if it does not exist."""
+        disk, path = self.file_location(node)
         return disk.names.get(path)
 
     def file_size(self, node: NodeId = 0) -> int:
-        """The size of a node's file as processes see it."""
+        """Return the size of a node's file as processes see it."""
         file = self.file_of(node)
         return len(file.seen) if file else 0
 
     def content(self, node: NodeId = 0) -> bytes:
-        """A node's file."""
+        """Return the content of a node's file."""
         return self.seen(0, self.file_size(node), node)
 
     def seen(self, offset: int, size: int, node: NodeId = 0) -> bytes:
-        """A part of a node's file as processes see it."""
+        """Return a part of a node's file as processes see it."""
         file = self.file_of(node)
         return bytes(file.seen[offset : offset + size]) if file else b""
 
     def stored(self, start: int, end: int, node: NodeId = 0) -> bytes:
-        """What a loss of power would certainly leave of a part of a node's file."""
+        """Return a part of a node's file as it is on the medium, where it survives a power loss."""
         file = self.file_of(node)
         return bytes(file.stored[start:end]) if file else b""
 
     def _read_later(self) -> None:
-        """A reader that looks at random moments, more rarely as the file grows; it has dice of its own."""
+        """Schedule the next read of the files, less often as they grow. The reader has its own random generator."""
 
         def read() -> None:
             self.totals.reads += 1
-            for node in self.holders:
-                self.tell.on_read(self.content(node), node)
+            for node in self.file_owners:
+                self.notify.on_read(self.content(node), node)
             self._read_later()
 
         self.after(self.reader.randint(1, 300) * (MILLI + self.file_size() // MILLI), read)
@@ -221,40 +225,40 @@ class World:
     # --- what the nodes' disks report (Watcher) ---
 
     def writes(self, node: NodeId, start: int, data: bytes) -> None:
-        """A node is about to write into the output file."""
-        self.tell.on_write(self.nodes[node], start, data)
+        """Notify the checkers that a node is about to write to the output file."""
+        self.notify.on_write(self.nodes[node], start, data)
 
     def cuts(self, node: NodeId, size: int) -> None:
-        """A node may cut off its copy only what somebody else has appended (rule 73)."""
+        """Check that a node truncates from its copy only what a foreign writer appended (invariant 73)."""
         if self.truth.file.startswith(self.content(node)[: size + 1]):
             raise Violation("OnlyWrites", f"node {node} cuts its copy at {size}, where it is right")
 
     def died(self, node: NodeId, kind: str, stage: str) -> None:
-        """A process died in this call."""
+        """Record that a process died in a disk call."""
         self.totals.deaths[kind] += 1
         self.trace(node, {"event": "died", "call": kind, "stage": stage})
 
     def forbidden(self, node: NodeId, call: str) -> None:
-        """No node may make this call on the output file."""
-        raise Violation("OnlyWrites", f"node {node} called {call} on the output file (rule 40)")
+        """Fail the run, because a node made a call that is forbidden on the output file."""
+        raise Violation("OnlyWrites", f"node {node} called {call} on the output file (invariant 40)")
 
     def lose_power(self) -> None:
-        """Everything is down, the machine with the shared file too; the checkers know from here on."""
+        """Record that all machines lost power, including the one with the shared file."""
         self.power_lost = True
         self.trace(-1, {"event": "power_lost"})
 
     def freeze(self, node: NodeId, ticks: int) -> None:
-        """A process is paused in the middle of a call."""
+        """Pause a process in the middle of a disk call."""
         self.nodes[node].freeze(ticks)
 
     def slow(self, node: NodeId) -> None:
-        """A node waits for its own disk, which may be slow, always or just now."""
-        slow = self.nodes[node]
-        took = slow.fsync
-        if self.now < slow.slow_until:
-            took += self.rng.randint(5, 300) * MILLI
-        if took:
-            slow.busy_until = max(self.now, slow.busy_until) + took
+        """Keep a node busy for the duration of one fsync on its own disk."""
+        process = self.nodes[node]
+        duration = process.fsync
+        if self.now < process.slow_until:
+            duration += self.rng.randint(5, 300) * MILLI
+        if duration:
+            process.busy_until = max(self.now, process.busy_until) + duration
 
 
 __all__ = ["OUTPUT", "SimNode", "Violation", "World"]

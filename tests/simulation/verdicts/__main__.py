@@ -25,7 +25,11 @@ def main(arguments: list[str]) -> int:
     started = time.monotonic()
     total = Outcome()
     with ExitStack() as stack:
-        run = map if options.jobs == 1 else stack.enter_context(multiprocessing.get_context("spawn").Pool(options.jobs)).imap
+        if options.jobs == 1:
+            run = map
+        else:
+            pool = multiprocessing.get_context("spawn").Pool(options.jobs)
+            run = stack.enter_context(pool).imap
         for outcome in run(check_seeds, chunks):
             total.add(outcome)
             for line in outcome.broken:

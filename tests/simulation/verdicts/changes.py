@@ -1,4 +1,4 @@
-"""What happens to a recorded run: its evidence becomes incomplete, or the run is corrupted."""
+"""Changes to a recorded run that make its evidence incomplete, or corrupt it."""
 
 from __future__ import annotations
 
@@ -90,9 +90,13 @@ def without_line_numbers(run: Run) -> Run:
     """
 
     def strip(logs):
-        return tuple(
-            log if any(b"rebooted" in line for line in log) else [_NUMBER.sub(b"", line) for line in log] for log in logs
-        )
+        stripped = []
+        for log in logs:
+            if any(b"rebooted" in line for line in log):
+                stripped.append(log)
+            else:
+                stripped.append([_NUMBER.sub(b"", line) for line in log])
+        return tuple(stripped)
 
     return replace(run, histories=strip(run.histories), votes=strip(run.votes))
 
@@ -111,10 +115,9 @@ def with_text_protocol(recording: Recording, rng: Random) -> Run:
     if lookalike and rng.random() < 0.7:
         body = b"client " + rng.choice(lookalike).session.encode()
     file = run.file.replace(b"\nMensagem: client " + name, b"\nMensagem: " + body)
-    blocks = BLOCK.findall(file)
-    if len({block.partition(b"\n")[2] for block in blocks}) < len(
-        {block.partition(b"\n")[2] for block in BLOCK.findall(run.file)}
-    ):
+    bodies_before = {block.partition(b"\n")[2] for block in BLOCK.findall(run.file)}
+    bodies_after = {block.partition(b"\n")[2] for block in BLOCK.findall(file)}
+    if len(bodies_after) < len(bodies_before):
         return run  # two clients have read the same microsecond, which happens only on the simulator's clock
     histories = tuple(lines for lines in run.histories if b'"session":"%b"' % name not in lines[0])
     return Run(file, histories, run.votes, has_copies=run.has_copies)
@@ -132,8 +135,8 @@ def _rounds(data: bytes) -> list[bytes]:
 
 
 def flip_bit(data: bytes, rng: Random) -> bytes:
-    at = rng.randrange(len(data))
-    return data[:at] + bytes([data[at] ^ 1 << rng.randrange(8)]) + data[at + 1 :]
+    offset = rng.randrange(len(data))
+    return data[:offset] + bytes([data[offset] ^ 1 << rng.randrange(8)]) + data[offset + 1 :]
 
 
 def change_text(data: bytes, rng: Random) -> bytes:
@@ -142,8 +145,8 @@ def change_text(data: bytes, rng: Random) -> bytes:
 
 
 def change_node(data: bytes, rng: Random) -> bytes:
-    at = _pick_block(data, rng).start() + len(b"Container ")
-    return data[:at] + b"9" + data[at + 1 :]
+    offset = _pick_block(data, rng).start() + len(b"Container ")
+    return data[:offset] + b"9" + data[offset + 1 :]
 
 
 def remove_block(data: bytes, rng: Random) -> bytes:
@@ -152,8 +155,8 @@ def remove_block(data: bytes, rng: Random) -> bytes:
 
 
 def repeat_block(data: bytes, rng: Random) -> bytes:
-    at = _pick_block(data, rng).start()
-    return data[:at] + _pick_block(data, rng)[0] + data[at:]
+    offset = _pick_block(data, rng).start()
+    return data[:offset] + _pick_block(data, rng)[0] + data[offset:]
 
 
 def swap_blocks(data: bytes, rng: Random) -> bytes:
@@ -185,9 +188,8 @@ def truncate(data: bytes, rng: Random) -> bytes:
 
 
 def append_round(data: bytes, rng: Random) -> bytes:
-    return (
-        data + rng.choice((block_of(0, "c0", 1, "forged"), block_of(0, "other", 1, "1"), _pick_block(data, rng)[0])) + SEPARATOR
-    )
+    block = rng.choice((block_of(0, "c0", 1, "forged"), block_of(0, "other", 1, "1"), _pick_block(data, rng)[0]))
+    return data + block + SEPARATOR
 
 
 FILE_CORRUPTIONS = (
@@ -222,7 +224,9 @@ def corrupt_journal(run: Run, rng: Random) -> Run:
     start = rng.choice(starts)
     if start == starts[-1] and not _is_promised(segment, start):
         return run
-    data[start + rng.randrange(FRAME_HEAD + int.from_bytes(data[start + 8 : start + 12], "little"))] ^= 1 << rng.randrange(8)
+    frame_size = FRAME_HEAD + int.from_bytes(data[start + 8 : start + 12], "little")
+    offset = start + rng.randrange(frame_size)
+    data[offset] ^= 1 << rng.randrange(8)
     copy = _copy_directory(segment.parents[1])
     (copy / "journal" / segment.name).write_bytes(data)
     return replace(run, journals=tuple(copy if path == segment.parents[1] else path for path in run.journals))

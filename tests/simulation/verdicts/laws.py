@@ -66,19 +66,24 @@ class Trial:
         return self._outcome
 
     def _check_honest_runs(self) -> None:
-        run, rng = self._recording.run, self._rng
+        run = self._recording.run
+        rng = self._rng
         report = self._expect_no_failure(run, "complete evidence")
         self._outcome.counts["fully checked with complete evidence"] += report.is_fully_checked
         if self._recording.has_all_histories:
             for verdict in report.unchecked:
                 self._outcome.counts[f"with all histories, not fully checked: {verdict.rule}"] += 1
         self._expect_no_failure(changes.reduce_evidence(run, rng), "incomplete evidence")
-        other = changes.with_text_protocol(self._recording, rng) if self._seed % 4 < 2 else run
-        other = changes.without_line_numbers(other) if rng.random() < 0.5 else other
+        other = run
+        if self._seed % 4 < 2:
+            other = changes.with_text_protocol(self._recording, rng)
+        if rng.random() < 0.5:
+            other = changes.without_line_numbers(other)
         self._expect_no_failure(changes.reduce_evidence(other, rng), "incomplete evidence of other programs")
 
     def _check_corrupted_file(self) -> None:
-        recording, rng = self._recording, self._rng
+        recording = self._recording
+        rng = self._rng
         corrupt = changes.FILE_CORRUPTIONS[self._seed // 6 % len(changes.FILE_CORRUPTIONS)]
         run = replace(recording.run, file=corrupt(recording.run.file, rng))
         if run.file == recording.run.file:
@@ -107,7 +112,9 @@ class Trial:
         return not run.has_copies and load_votes(chain.from_iterable(run.votes)).position > len(run.file)
 
     def _check_corrupted_journal(self) -> None:
-        run = changes.corrupt_journal(self._recording.run, self._rng) if self._seed % 3 == 0 else self._recording.run
+        if self._seed % 3 != 0:
+            return
+        run = changes.corrupt_journal(self._recording.run, self._rng)
         if run is not self._recording.run:
             report = self._expect_failure(replace(run, histories=(), votes=()), "a bit of a journal")
             if report.failed and not report.failed[0].damaged:

@@ -55,7 +55,7 @@ class RecordingClient(SimClient):
         self.wanders = False
         self.is_exclusive = faithful and self.random.random() < 0.3
         self.has_repeats = self.texts in ("same", "numbers")
-        self.boots = defaultdict(list)  # by file: that of each `begin`
+        self.boots = defaultdict(list)  # by file: the boot id of each `begin`
         self._directory = directory
         self._boot = "first"
         self._mono_offset = 0
@@ -78,19 +78,19 @@ class RecordingClient(SimClient):
             self._history.done(0, 0, 0, complete=True)
             self._history.close()
 
-    def _text(self) -> str:
+    def _draw_text(self) -> str:
         if self.texts == "any":
-            return super()._text()
+            return super()._draw_text()
         return {"counter": str(self.next), "numbers": str(self.random.randint(20, 23)), "same": "ping"}[self.texts]
 
-    def _fill(self) -> None:
+    def _fill_window(self) -> None:
         if self.clock == "microseconds":
             self.skew = WALL_CLOCK
         elif self.clock == "seconds":
             self.skew = WALL_CLOCK - self.world.now % SECOND
         if not self.faithful and not self.unanswered and not self.finished and self.random.random() < 0.25:
             self._hand_over()
-        super()._fill()
+        super()._fill_window()
 
     def _hand_over(self) -> None:
         self.close()
@@ -100,7 +100,8 @@ class RecordingClient(SimClient):
         self._open(self.random.choice((self._file, self.next, None)))
 
     def _send(self, seqs: list[int]) -> None:
-        history, mono = self._history, self.world.now + self._mono_offset
+        history = self._history
+        mono = self.world.now + self._mono_offset
         again = [seq for seq in seqs if seq <= self._invoked]
         self._invoked = max([self._invoked, *seqs])
         if history is not None:
@@ -109,16 +110,16 @@ class RecordingClient(SimClient):
                 self._open(self._file)
                 history = self._history
             if again:
-                history.resend(again[0], again[-1], self.line.node, mono)
+                history.resend(again[0], again[-1], self.connection.node, mono)
             for seq in seqs[len(again) :]:
-                history.invoke(seq, *self.unanswered[seq], self.line.node, mono)
+                history.invoke(seq, *self.unanswered[seq], self.connection.node, mono)
         super()._send(seqs)
 
-    def on_acks(self, line, session, seqs) -> None:
-        if line is self.line and self._history is not None:
+    def on_acks(self, connection, session, seqs) -> None:
+        if connection is self.connection and self._history is not None:
             for seq in filter(self.unanswered.__contains__, seqs):
                 self._history.ok(seq, None, None, self.world.now + self._mono_offset)
-        super().on_acks(line, session, seqs)
+        super().on_acks(connection, session, seqs)
 
     def read_histories(self) -> list[list[bytes]]:
         """Return the lines of its histories, with the simulated machines in place of this one."""
@@ -149,7 +150,7 @@ class VoteLogs(Checker):
 
 
 def draw_plan(seed: int) -> Plan:
-    """Return a plan of the simulator, made short so that thousands fit into minutes. Its disks do not rot: that is damage."""
+    """Return a plan short enough to run thousands in minutes. It has no bit rot, which `verify` reports as damage."""
     plan = Plan.draw(seed, copies=seed % 3 == 2)
     return replace(
         plan,
@@ -181,7 +182,7 @@ def record(plan: Plan, directory: Path) -> Recording:
     votes = VoteLogs()
     world = World(plan, [votes], client=RecordingClient)
     # That checker takes equal blocks for duplicates. `Truth` tells them apart by their numbers.
-    world.tell = Tell(world, [checker for checker in world.checkers if not isinstance(checker, NothingLost)])
+    world.notify = Tell(world, [checker for checker in world.checkers if not isinstance(checker, NothingLost)])
     faithful = plan.seed % 2 == 0
     for client in world.clients:
         client.set_up(directory / "history", faithful=faithful)
@@ -191,7 +192,7 @@ def record(plan: Plan, directory: Path) -> Recording:
         for client in world.clients:
             client.close()
     journals = {node.id: _export(node.disk, directory / f"node_{node.id}") for node in world.nodes}
-    copies = {node: directory / f"copy_{node}" for node in world.complete} if plan.copies else {}
+    copies = {node: directory / f"copy_{node}" for node in world.member_file_owners} if plan.copies else {}
     for node, path in copies.items():
         path.write_bytes(world.content(node))
     run = Run(
