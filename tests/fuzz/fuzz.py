@@ -1,6 +1,6 @@
 """Fuzzes the decoders with Atheris: `python tests/fuzz/fuzz.py [--seconds N] [TARGET…]`, each target in a process of its own.
 
-What breaks one is left in `.fuzz/<target>/` and is run again first the next time.
+An input that breaks a target is saved in `.fuzz/<target>/` and is run first the next time.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PLACE = ROOT / ".fuzz"
+CORPUS_DIR = ROOT / ".fuzz"
 
 
-def one(name: str, seconds: float) -> None:
+def fuzz_target(name: str, seconds: float) -> None:
     """Fuzz one target in this process; does not return."""
     import atheris
 
     with atheris.instrument_imports(include=["node_runtime", "votesync_cli"]):
         from tests.fuzz.targets import SEEDS, TARGETS
-    corpus = PLACE / name
+    corpus = CORPUS_DIR / name
     corpus.mkdir(parents=True, exist_ok=True)
     for number, seed in enumerate(SEEDS.get(name, [])):
         (corpus / f"seed-{number}").write_bytes(seed)
@@ -31,14 +31,14 @@ def one(name: str, seconds: float) -> None:
 
 
 def main() -> int:
-    """Fuzz all targets, or those named; 1 where one broke."""
+    """Fuzz all targets, or those named. Return 1 if one broke."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("targets", nargs="*")
     parser.add_argument("--seconds", type=float, default=60.0, help="for each target")
     parser.add_argument("--one", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.one:
-        one(options.targets[0], options.seconds)
+        fuzz_target(options.targets[0], options.seconds)
     from tests.fuzz.targets import TARGETS
 
     broken = []

@@ -31,11 +31,11 @@ from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
 from votesync_cli.verify.vote_evidence import load_votes
 
 TAG = b"cluster1"
-_HOME = {"ID": "0", "PEERS": "0=127.0.0.1:6000,1=127.0.0.1:6001,2=127.0.0.1:6002", "FAULTS": "1"}
+_ENVIRONMENT = {"ID": "0", "PEERS": "0=127.0.0.1:6000,1=127.0.0.1:6001,2=127.0.0.1:6002", "FAULTS": "1"}
 
 
-class Desk:
-    """Replaces the node and the connection of a conversation with a client."""
+class FakeNode:
+    """A fake node and client connection for the protocol handlers."""
 
     def __init__(self) -> None:
         self.submitted: list[Message] = []
@@ -43,7 +43,7 @@ class Desk:
         self.is_closed = False
 
     def submit(self, messages: list[Message], client: Any) -> None:
-        """Every accepted message can be encoded (rule 38)."""
+        """Every accepted message can be encoded (invariant 38)."""
         for message in messages:
             round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [message])
             assert message.block.count(b"\n") == 2, "a message never forges a block"
@@ -53,47 +53,47 @@ class Desk:
         return ""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
-        """Nothing is known of anybody."""
+        """Answer that the session is new."""
         answer(0)
 
     cluster = "fuzz"
 
     def can_take(self, *, more: bool = False) -> bool:
-        """Always."""
+        """Accept everything."""
         return True
 
     def waiting(self) -> int:
-        """Nothing."""
+        """Report no waiting messages."""
         return 0
 
     def has_leader(self) -> bool:
-        """Always."""
+        """Report a leader."""
         return True
 
     def status_line(self) -> str:
-        """Something."""
+        """Return a fixed status."""
         return '{"ok":true,"role":"leader"}\n'
 
     def on_refused(self, port: str, reason: str) -> None:
-        """Refusals have a reason."""
+        """Check that a refusal has a reason."""
         assert port == "client"
         assert reason
 
     def reply(self, text: str) -> None:
-        """Kept."""
+        """Record a reply."""
         self.replies.append(text)
 
     def refuse(self, text: str) -> None:
-        """Kept; nothing is fed after it."""
+        """Record a reply and close the connection."""
         self.reply(text)
         self.is_closed = True
 
     def again(self) -> None:
-        """Nothing waits here."""
+        """Do nothing: no input is ever held back."""
 
 
 def frame(data: bytes) -> None:
-    """A payload with a right header and checksum, as a peer with a bug would send it; and the bytes as they are."""
+    """Decode the bytes as a frame, and as a payload with a valid header and checksum, as a buggy peer would send it."""
     kind, payload = (data[0] % 10, data[1:]) if data else (0, b"")
     for whole in (codec._frame(TAG, 1, kind, payload), data):
         try:
@@ -105,10 +105,10 @@ def frame(data: bytes) -> None:
 
 
 def round_(data: bytes) -> None:
-    """Any bytes as a round, and a sound round with some of its bytes changed."""
+    """Decode the bytes as a round, and use them to corrupt a valid round."""
     bad = bytearray(make_rounds(1, messages=4)[0].encoded)
-    for place, value in zip(data[::2], data[1::2], strict=False):
-        bad[place % len(bad)] = value
+    for offset, value in zip(data[::2], data[1::2], strict=False):
+        bad[offset % len(bad)] = value
     for encoded in (data, bytes(bad)):
         try:
             found = round_codec.decode_round(encoded)
@@ -119,33 +119,36 @@ def round_(data: bytes) -> None:
 
 
 def native(data: bytes) -> None:
-    """A conversation in JSON Lines, cut into pieces where the bytes say."""
-    desk = Desk()
-    talk, left = NativeTalk(0, desk, desk), b""
-    for piece in _pieces(data):
-        if not desk.is_closed:
-            left = talk.feed(left + piece)
-    if not desk.is_closed:
-        talk.end(left)
-    for reply in desk.replies:
+    """Feed the bytes in chunks to the JSON Lines protocol."""
+    node = FakeNode()
+    handler = NativeTalk(0, node, node)
+    rest = b""
+    for chunk in _chunks(data):
+        if not node.is_closed:
+            rest = handler.feed(rest + chunk)
+    if not node.is_closed:
+        handler.end(rest)
+    for reply in node.replies:
         assert isinstance(json.loads(reply), dict)
 
 
 def text(data: bytes) -> None:
-    """A conversation in the seed's protocol; whatever is submitted is decided at once."""
-    desk = Desk()
-    talk, left, decided = TextTalk("t0-1", 0, desk, desk), b"", 0
-    for piece in _pieces(PREFIX + data):
-        if desk.is_closed:
+    """Feed the bytes in chunks to the legacy text protocol. Every submitted message is decided at once."""
+    node = FakeNode()
+    handler = TextTalk("t0-1", 0, node, node)
+    rest = b""
+    decided = 0
+    for chunk in _chunks(PREFIX + data):
+        if node.is_closed:
             return
-        left = talk.feed(left + piece)
-        for message in desk.submitted[decided:]:
-            talk.committed(message.session, [(message.seq, 1, 0)])
-        decided = len(desk.submitted)
+        rest = handler.feed(rest + chunk)
+        for message in node.submitted[decided:]:
+            handler.committed(message.session, [(message.seq, 1, 0)])
+        decided = len(node.submitted)
 
 
 def record(data: bytes) -> None:
-    """A body that is parsed, and one that is made of it."""
+    """Parse the bytes as a body, and round-trip them as a message's text."""
     body = data.decode(errors="surrogateescape")
     records.parse_body(body)
     if records.text_fault(body) is None:
@@ -153,17 +156,18 @@ def record(data: bytes) -> None:
 
 
 def journal(data: bytes) -> None:
-    """A journal with bytes changed, or cut, or anything at all: it opens with a beginning of its rounds, or refuses."""
-    bench, rounds = SimBench(1), make_rounds(6)
+    """Corrupt a journal with the bytes. It must open with a prefix of its rounds, or refuse to open."""
+    bench = SimBench(1)
+    rounds = make_rounds(6)
     fill(bench.mount(), bench.root, rounds)
     path = f"{bench.root}/journal/00000001.log"
     bad = bytearray(bench.get(path))
     if data[:1] == b"\xff":
         bad[64 : 64 + len(data) - 1] = data[1:]
     else:
-        for at in range(0, len(data) - 2, 3):
-            place, value = struct.unpack_from("<HB", data, at)
-            bad[place % 2048] = value
+        for start in range(0, len(data) - 2, 3):
+            offset, value = struct.unpack_from("<HB", data, start)
+            bad[offset % 2048] = value
     bench.put(path, bytes(bad))
     try:
         opened, replayed = open_journal(bench.mount(), bench.root)
@@ -175,31 +179,32 @@ def journal(data: bytes) -> None:
 
 
 def checkpoint(data: bytes) -> None:
-    """Any bytes as the head of a checkpoint, and a sound head with some of its bytes changed."""
+    """Decode the bytes as the head of a checkpoint, and use them to corrupt a valid head."""
     last = make_rounds(1, messages=4)[0]
     bad = bytearray(encode_head(Checkpoint(last, (), b"").followed_by(last, [], bytes(32)), TAG))
-    for place, value in zip(data[::2], data[1::2], strict=False):
-        bad[place % len(bad)] = value
+    for offset, value in zip(data[::2], data[1::2], strict=False):
+        bad[offset % len(bad)] = value
     for head in (data, bytes(bad)):
         with contextlib.suppress(PeerProtocolError):
             assert encode_head(decode_head(head, TAG), TAG) == head
 
 
 def shared_file(data: bytes) -> None:
-    """A file for verify: every byte is accounted for."""
-    end, blocks = None, 0
-    for piece in read_blocks(io.BytesIO(data)):
-        if isinstance(piece, BlockBatch):
-            blocks += len(piece)
-        elif isinstance(piece, FileEnd):
-            end = piece
+    """Read the bytes as the output file. The reader of `verify` must account for every byte."""
+    end = None
+    blocks = 0
+    for chunk in read_blocks(io.BytesIO(data)):
+        if isinstance(chunk, BlockBatch):
+            blocks += len(chunk)
+        elif isinstance(chunk, FileEnd):
+            end = chunk
     assert end is not None
     assert end.size == len(data)
     assert blocks * 20 <= len(data), "a block has a head and a body"
 
 
 def evidence(data: bytes) -> None:
-    """Lines of vote logs and of histories."""
+    """Parse the bytes as lines of vote logs and of histories."""
     lines = data.split(b"\n")
     for line in lines:
         votelog.decode(line)
@@ -208,26 +213,26 @@ def evidence(data: bytes) -> None:
 
 
 def admin(data: bytes) -> None:
-    """A line to the admin socket."""
-    config = NodeConfig.from_env(_HOME)
-    panel = FaultPanel(LinkFaults(0, config.peers), config.peers, allowed=True, disturb=lambda handicap: None)
+    """Send the bytes as a line to the admin socket."""
+    config = NodeConfig.from_env(_ENVIRONMENT)
+    panel = FaultPanel(LinkFaults(0, config.peers), config.peers, allowed=True, disturb=lambda faults: None)
 
     class Port:
-        """Answers as a node does."""
+        """A fake node behind the admin socket."""
 
         def status(self) -> dict[str, Any]:
-            """Something."""
+            """Return an empty status."""
             return {}
 
         def members(self, request: dict[str, Any]) -> dict[str, Any]:
             return {"ok": True, "asked": request}
 
         def health(self) -> tuple[bool, str]:
-            """Well."""
+            """Report good health."""
             return True, ""
 
         def fault(self, request: dict[str, Any]) -> dict[str, Any]:
-            """By the real panel."""
+            """Pass the request to the real fault panel."""
             return panel.handle(request, 0)
 
     reply = Admin(config, Port()).answer(data)
@@ -235,16 +240,16 @@ def admin(data: bytes) -> None:
 
 
 def words(data: bytes) -> None:
-    """The words of `votesync fault` and of `ctl`."""
-    said = data.decode(errors="replace").split()
+    """Parse the bytes as the arguments of `votesync fault` and of `ctl`."""
+    arguments = data.decode(errors="replace").split()
     with contextlib.suppress(UsageError):
-        parse_fault(said, range(5), lambda role: [0])
+        parse_fault(arguments, range(5), lambda role: [0])
     with contextlib.suppress(control._UsageError):
-        control._request(said)
+        control._request(arguments)
 
 
-def _pieces(data: bytes) -> list[bytes]:
-    """The bytes in pieces whose sizes the first of them chooses."""
+def _chunks(data: bytes) -> list[bytes]:
+    """Split the bytes into chunks whose size the first byte chooses."""
     size = (data[0] % 64) + 1 if data else 1
     return [data[start : start + size] for start in range(0, len(data), size)]
 

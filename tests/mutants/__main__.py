@@ -1,4 +1,4 @@
-"""`python -m tests.mutants [NAME…]`: disable one rule at a time and see whether a test or checker notices."""
+"""`python -m tests.mutants [NAME…]`: break one invariant at a time and see whether a test or checker notices."""
 
 from __future__ import annotations
 
@@ -12,26 +12,30 @@ from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import PatchError
 from tests.mutants.runner import Broken, Limits, Verdict, check_baseline, judge
 
-NAME, RULE = max(len(mutant.name) for mutant in MUTANTS), max(len(mutant.rule) for mutant in MUTANTS)
+NAME_WIDTH = max(len(mutant.name) for mutant in MUTANTS)
+RULE_WIDTH = max(len(mutant.rule) for mutant in MUTANTS)
 
 
 def row(verdict: Verdict) -> str:
-    """One line of the table."""
+    """Format a verdict as one line of the table."""
     mutant = verdict.mutant
     assert mutant is not None
-    by = [verdict.test] if verdict.test else []
+    details = [verdict.test] if verdict.test else []
     if verdict.checker:
-        by.append(f"{verdict.checker} at seed {verdict.seed}, the {verdict.seeds}. tried")
+        details.append(f"{verdict.checker} at seed {verdict.seed}, the {verdict.seeds}. tried")
     elif verdict.seeds:
-        by.append(f"nothing in {verdict.seeds} seeds")
-    return f"{mutant.name:{NAME}}  {mutant.rule:{RULE}}  {'; '.join(by) if verdict.caught else '-- SURVIVED: ' + '; '.join(by)}"
+        details.append(f"nothing in {verdict.seeds} seeds")
+    outcome = "; ".join(details)
+    if not verdict.caught:
+        outcome = f"-- SURVIVED: {outcome}"
+    return f"{mutant.name:{NAME_WIDTH}}  {mutant.rule:{RULE_WIDTH}}  {outcome}"
 
 
 def main(arguments: list[str]) -> int:
-    """0: everything was noticed. 1: something survived. 2: a patch does not fit, or the code fails without any."""
+    """Return 0 if all mutants were caught, 1 if one survived, and 2 if a patch does not apply or the unpatched code fails."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
-    parser.add_argument("names", nargs="*", help="only these")
-    parser.add_argument("--list", action="store_true", help="say which there are")
+    parser.add_argument("names", nargs="*", help="run only these mutants")
+    parser.add_argument("--list", action="store_true", help="list the mutants")
     parser.add_argument("--quick", action="store_true", help="leave the simulator out where a test has noticed")
     parser.add_argument("--no-tests", action="store_true", help="run the simulator alone")
     parser.add_argument("--seeds", type=int, default=400, help="seeds of the simulator for each (default 400)")
@@ -43,7 +47,7 @@ def main(arguments: list[str]) -> int:
         parser.error(f"there is no mutant {', '.join(sorted(unknown))}; --list names them")
     chosen = [mutant for mutant in MUTANTS if not options.names or mutant.name in options.names]
     if options.list:
-        print("\n".join(f"{mutant.name:{NAME}}  {mutant.rule:{RULE}}  {mutant.file}" for mutant in chosen))
+        print("\n".join(f"{mutant.name:{NAME_WIDTH}}  {mutant.rule:{RULE_WIDTH}}  {mutant.file}" for mutant in chosen))
         return 0
     limits = Limits(options.seeds, options.seconds, not options.quick, not options.no_tests)
     try:
@@ -57,14 +61,14 @@ def main(arguments: list[str]) -> int:
 
 
 def shown(verdicts: Iterable[Verdict]) -> Iterable[Verdict]:
-    """Print each as it comes."""
+    """Print each verdict as it arrives, and yield it."""
     for verdict in verdicts:
         print(row(verdict), flush=True)
         yield verdict
 
 
 def summary(verdicts: list[Verdict]) -> str:
-    """How many, and what noticed them."""
+    """Return a line that counts the mutants by what caught them."""
     by_test = sum(bool(verdict.test) for verdict in verdicts)
     by_seed = sum(bool(verdict.checker) for verdict in verdicts)
     survived = sum(not verdict.caught for verdict in verdicts)
@@ -72,7 +76,7 @@ def summary(verdicts: list[Verdict]) -> str:
 
 
 def conclude(verdicts: list[Verdict]) -> int:
-    """Say the sum; the exit code."""
+    """Print the summary and return the exit code."""
     survivors = [verdict.mutant.name for verdict in verdicts if verdict.mutant and not verdict.caught]
     print(summary(verdicts), end="")
     for name in survivors:

@@ -19,7 +19,7 @@ class Hang(Exception):
 
 
 def seeds(first: int, count: int, seconds: float) -> int:
-    """Run seeds until one fails or the time is over; the last line says what came of it."""
+    """Run seeds until one fails or the time is up. Print the result as a last line of JSON."""
     from tests.simulation.checkers import Violation
     from tests.simulation.plan import Plan
     from tests.simulation.world import World
@@ -38,15 +38,15 @@ def seeds(first: int, count: int, seconds: float) -> int:
         try:
             World(Plan.draw(seed)).run()
         except Violation as violation:
-            return _say(done, seed, violation.checker, str(violation))
-        except Exception as error:  # noqa: BLE001 - whatever a defect makes of the run, it was noticed
-            return _say(done, seed, type(error).__name__, str(error))
+            return _print_result(done, seed, violation.checker, str(violation))
+        except Exception as error:  # noqa: BLE001 - any exception means that the defect was caught
+            return _print_result(done, seed, type(error).__name__, str(error))
         finally:
             signal.setitimer(signal.ITIMER_PROF, 0)
-    return _say(done, None, "", "")
+    return _print_result(done, None, "", "")
 
 
-def _say(done: int, seed: int | None, checker: str, text: str) -> int:
+def _print_result(done: int, seed: int | None, checker: str, text: str) -> int:
     print(json.dumps({"seeds": done, "seed": seed, "checker": checker, "text": text[:300]}))
     return 0 if seed is None else 1
 

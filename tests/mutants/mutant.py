@@ -1,4 +1,4 @@
-"""A deliberate defect: a small patch of one source file that disables one rule."""
+"""A deliberate defect: a small patch of one source file that breaks one invariant."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Mutant:
-    """`old` stands exactly once in `file` (below node_runtime/) and becomes `new`; `tests` are those that should notice."""
+    """Replaces `old`, which occurs exactly once in `file` (below node_runtime/), with `new`. `tests` should catch it."""
 
     name: str
     rule: str
@@ -20,18 +20,18 @@ class Mutant:
     def apply(self, root: Path) -> None:
         """Patch the copy of the package under `root`.
 
-        Raises: PatchError where the code has moved on.
+        Raises: PatchError if the patch no longer applies.
         """
         path = root / "node_runtime" / self.file
         text = path.read_text("utf-8")
         found = text.count(self.old)
         if found != 1:
-            raise PatchError(f"{self.name}: {self.old!r} stands {found} times in {self.file}, not once. Mend the patch.")
+            raise PatchError(f"{self.name}: {self.old!r} occurs {found} times in {self.file}, not once. Fix the patch.")
         text = text.replace(self.old, self.new)
         try:
             compile(text, str(path), "exec")
         except SyntaxError as error:
-            raise PatchError(f"{self.name}: the patched {self.file} is no Python: {error}. Mend the patch.") from error
+            raise PatchError(f"{self.name}: the patched {self.file} is not valid Python: {error}. Fix the patch.") from error
         path.write_text(text, "utf-8")
 
 

@@ -24,7 +24,7 @@ _FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+)", re.MULTILINE)
 
 @dataclass(frozen=True)
 class Limits:
-    """How much is done for each mutant; `both`: the simulator runs even where a test has noticed."""
+    """The limits for each mutant. With `both`, the simulator runs even if a test has caught the mutant."""
 
     seeds: int
     seconds: float
@@ -55,7 +55,7 @@ class Broken(Exception):
 
 
 def check_baseline(mutants: list[Mutant], limits: Limits) -> None:
-    """The unpatched code passes the tests that the mutants name and some seeds.
+    """Check that the unpatched code passes the mutants' tests and some seeds.
 
     Raises: Broken.
     """
@@ -65,10 +65,10 @@ def check_baseline(mutants: list[Mutant], limits: Limits) -> None:
         tests = sorted({test for mutant in mutants for test in mutant.tests})
         found = _run_tests(root, tests, BASELINE_SECONDS) if limits.tests else ""
         if found:
-            raise Broken(f"without any patch {found} fails. Mend that first.")
+            raise Broken(f"without any patch {found} fails. Fix that first.")
         run = _run_seeds(root, 20, limits.seconds)
         if run.checker:
-            raise Broken(f"without any patch seed {run.seed} fails: {run.text}. Mend that first.")
+            raise Broken(f"without any patch seed {run.seed} fails: {run.text}. Fix that first.")
 
 
 def judge(mutant: Mutant, limits: Limits) -> Verdict:
@@ -81,8 +81,12 @@ def judge(mutant: Mutant, limits: Limits) -> Verdict:
         root = Path(directory)
         _copy(root)
         mutant.apply(root)
-        test = _run_tests(root, list(mutant.tests)) if limits.tests and mutant.tests else ""
-        found = _run_seeds(root, limits.seeds, limits.seconds) if limits.both or not test else Verdict()
+        test = ""
+        if limits.tests and mutant.tests:
+            test = _run_tests(root, list(mutant.tests))
+        found = Verdict()
+        if limits.both or not test:
+            found = _run_seeds(root, limits.seeds, limits.seconds)
     return replace(found, mutant=mutant, test=test, took_s=time.monotonic() - started)
 
 
@@ -96,9 +100,9 @@ def _copy(root: Path) -> None:
 
 
 def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> str:
-    """The first test that fails, or an empty text."""
+    """Run tests. Return the name of the first that fails, or ""."""
     try:
-        result = _inside(root, seconds, "tests", *tests)
+        result = _run_in_copy(root, seconds, "tests", *tests)
     except subprocess.TimeoutExpired:
         return "(the tests hang)"
     if result.returncode == 0:
@@ -110,9 +114,9 @@ def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> s
 
 
 def _run_seeds(root: Path, count: int, seconds: float) -> Verdict:
-    """What the simulator's checkers say."""
+    """Run seeds of the simulator and return the checkers' verdict."""
     try:
-        result = _inside(root, seconds + 60, "seeds", "0", str(count), str(seconds))
+        result = _run_in_copy(root, seconds + 60, "seeds", "0", str(count), str(seconds))
     except subprocess.TimeoutExpired:
         return Verdict(checker="(hang)", text="the simulator did not end")
     lines = result.stdout.splitlines()
@@ -121,7 +125,7 @@ def _run_seeds(root: Path, count: int, seconds: float) -> Verdict:
     return Verdict(**json.loads(lines[-1]))
 
 
-def _inside(root: Path, seconds: float, *arguments: str) -> subprocess.CompletedProcess[str]:
+def _run_in_copy(root: Path, seconds: float, *arguments: str) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, "PYTHONPATH": str(root), "PYTHONDONTWRITEBYTECODE": "1", "NO_COLOR": "1"}
     environment["MALLOC_ARENA_MAX"] = "1"  # or each thread reserves 64 MiB of the limited address space for good
     return subprocess.run(

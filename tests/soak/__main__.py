@@ -1,7 +1,7 @@
 """Repeated chaos runs on one cluster for a given time, monitoring the nodes' memory and descriptors: `make soak`.
 
 Each run (two minutes by default) draws its faults from its own seed, then heals, drains and verifies the whole file with all
-evidence. What the nodes' processes hold is read from /proc, so this runs on the local engine of a Linux machine.
+evidence. The processes' resources are read from /proc, so this needs the local engine on Linux.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from node_runtime.net import control
 from tests.e2e.local.cluster import use_own_ports
 
 ROOT = Path(__file__).resolve().parents[2]
-EVERY = 5.0  # seconds between two samples
-LEAST_LIFE = 60.0  # seconds that a process must have lived for its slope to count
+SAMPLE_INTERVAL = 5.0  # seconds between two samples
+MIN_PROCESS_SECONDS = 60.0  # seconds that a process must have lived for its slope to count
 
 
 class Sample(NamedTuple):
-    """One look at one node's process: monotonic seconds, KiB of memory, descriptors, rounds decided."""
+    """One measurement of a node's process: monotonic seconds, KiB of memory, descriptors, rounds decided."""
 
-    at: float
+    time: float
     node: int
     pid: int
     rss: int
@@ -39,7 +39,7 @@ class Sample(NamedTuple):
 
 
 class Sampler(threading.Thread):
-    """Looks at every node's process until it is told to end."""
+    """Samples every node's process until `ended` is set."""
 
     def __init__(self, data: Path, nodes: int) -> None:
         super().__init__(daemon=True)
@@ -49,23 +49,23 @@ class Sampler(threading.Thread):
         self.ended = threading.Event()
 
     def run(self) -> None:
-        """Sample."""
-        while not self.ended.wait(EVERY):
-            self.samples += filter(None, map(self._look, range(self._nodes)))
+        """Collect samples."""
+        while not self.ended.wait(SAMPLE_INTERVAL):
+            self.samples += filter(None, map(self._sample, range(self._nodes)))
 
-    def _look(self, node: int) -> Sample | None:
+    def _sample(self, node: int) -> Sample | None:
         try:
-            said: Any = control.ask(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
-            pid = int(said["pid"])
+            status: Any = control.ask(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
+            pid = int(status["pid"])
             rss = next(line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmRSS"))
             descriptors = len(os.listdir(f"/proc/{pid}/fd"))
         except (OSError, ValueError, KeyError, StopIteration):
             return None  # it is down or paused just now
-        return Sample(time.monotonic(), node, pid, int(rss.split()[1]), descriptors, int(said["decided"]))
+        return Sample(time.monotonic(), node, pid, int(rss.split()[1]), descriptors, int(status["decided"]))
 
 
 class Slope(NamedTuple):
-    """Growth by least squares over the lives of processes, weighted by their length."""
+    """Growth by least squares for each process, averaged with their run times as weights."""
 
     per_hour: float
     per_thousand_rounds: float
@@ -73,37 +73,42 @@ class Slope(NamedTuple):
 
 
 def slope(samples: Sequence[Sample], field: str) -> Slope:
-    """How fast a figure grows, per hour and per thousand rounds, over all lives that were long enough."""
-    lives: dict[int, list[Sample]] = {}
+    """Return how fast a field grows, per hour and per thousand rounds, over all processes that ran long enough."""
+    by_process: dict[int, list[Sample]] = {}
     for sample in samples:
-        lives.setdefault(sample.pid, []).append(sample)
+        by_process.setdefault(sample.pid, []).append(sample)
     weight = hourly = by_rounds = 0.0
-    for life in lives.values():
-        length = life[-1].at - life[0].at
-        if length < LEAST_LIFE:
+    for series in by_process.values():
+        length = series[-1].time - series[0].time
+        if length < MIN_PROCESS_SECONDS:
             continue
-        values = [float(getattr(sample, field)) for sample in life]
+        values = [float(getattr(sample, field)) for sample in series]
         weight += length
-        hourly += length * _fit([sample.at for sample in life], values) * 3600
-        by_rounds += length * _fit([float(sample.decided) for sample in life], values) * 1000
-    return Slope(hourly / weight, by_rounds / weight, weight) if weight else Slope(float("nan"), float("nan"), 0.0)
+        hourly += length * _fit_slope([sample.time for sample in series], values) * 3600
+        by_rounds += length * _fit_slope([float(sample.decided) for sample in series], values) * 1000
+    if not weight:
+        return Slope(float("nan"), float("nan"), 0.0)
+    return Slope(hourly / weight, by_rounds / weight, weight)
 
 
-def _fit(xs: Sequence[float], ys: Sequence[float]) -> float:
-    mean_x, mean_y = sum(xs) / len(xs), sum(ys) / len(ys)
+def _fit_slope(xs: Sequence[float], ys: Sequence[float]) -> float:
+    mean_x = sum(xs) / len(xs)
+    mean_y = sum(ys) / len(ys)
     spread = sum((x - mean_x) ** 2 for x in xs)
-    return sum((x - mean_x) * (y - mean_y) for x, y in zip(xs, ys, strict=True)) / spread if spread else 0.0
+    if not spread:
+        return 0.0
+    return sum((x - mean_x) * (y - mean_y) for x, y in zip(xs, ys, strict=True)) / spread
 
 
 def votesync(directory: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run a verb in the cluster's directory."""
+    """Run a command in the cluster's directory."""
     command = [sys.executable, "-m", "votesync_cli", *words]
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     return subprocess.run(command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True, check=False)
 
 
 class Totals:
-    """What the runs add up to."""
+    """The counters of all runs."""
 
     def __init__(self) -> None:
         self.verdicts: Counter[str] = Counter()
@@ -114,7 +119,9 @@ class Totals:
     def take(self, done: subprocess.CompletedProcess[str], seed: int) -> str:
         """Count one run; returns its verdict."""
         rows = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
-        last = rows[-1] if rows and "verdict" in rows[-1] else {"verdict": f"exit code {done.returncode}"}
+        last = {"verdict": f"exit code {done.returncode}"}
+        if rows and "verdict" in rows[-1]:
+            last = rows[-1]
         verdict = str(last["verdict"])
         self.verdicts[verdict] += 1
         if verdict != "PASS":
@@ -126,8 +133,9 @@ class Totals:
 
 
 def table(totals: Totals, samples: Sequence[Sample], seconds: float, options: argparse.Namespace, size: int) -> str:
-    """The result as Markdown."""
-    memory, descriptors = slope(samples, "rss"), slope(samples, "descriptors")
+    """Return the result as a Markdown table."""
+    memory = slope(samples, "rss")
+    descriptors = slope(samples, "descriptors")
     counts = totals.counts
     rows = [
         ("machine", f"{os.cpu_count()} cores, {platform.system()} {platform.release()}, Python {platform.python_version()}"),
@@ -142,7 +150,7 @@ def table(totals: Totals, samples: Sequence[Sample], seconds: float, options: ar
         ("restarts of nodes", f"{counts['restarts']:,}"),
         ("memory of a node", f"{_span(samples, 'rss')} KiB; {memory.per_thousand_rounds:+,.0f} KiB a thousand rounds"),
         ("descriptors of a node", f"{_span(samples, 'descriptors')}; {descriptors.per_hour:+,.1f} an hour"),
-        ("slopes from", f"{memory.seconds:,.0f} s of processes that lived {LEAST_LIFE:g} s or more"),
+        ("slopes from", f"{memory.seconds:,.0f} s of processes that lived {MIN_PROCESS_SECONDS:g} s or more"),
     ]
     return "\n".join(["| what | value |", "| --- | --- |", *(f"| {name} | {value} |" for name, value in rows)])
 
@@ -153,7 +161,7 @@ def _span(samples: Sequence[Sample], field: str) -> str:
 
 
 def main() -> int:
-    """Run, print the table; 1 where a run failed, 3 where none passed."""
+    """Run the soak test and print the table. Return 1 if a run failed, and 3 if none passed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=3600.0)
     parser.add_argument("--run", type=float, default=120.0, help="seconds of faults in one run")
@@ -173,7 +181,9 @@ def main() -> int:
         return 1
     sampler = Sampler(directory / ".votesync" / "data", options.nodes)
     sampler.start()
-    totals, start, seed = Totals(), time.monotonic(), int(options.seed)
+    totals = Totals()
+    start = time.monotonic()
+    seed = int(options.seed)
     try:
         while (left := options.seconds - (time.monotonic() - start)) > 1:
             length = f"{min(options.run, left):.0f}"
@@ -190,11 +200,9 @@ def main() -> int:
         votesync(directory, "down")
         print(table(totals, sampler.samples, time.monotonic() - start, options, size))
         print("".join(f"\n{line}" for line in totals.failed))
-    return (
-        1
-        if totals.verdicts["PASS"] + totals.verdicts["INCONCLUSIVE"] < sum(totals.verdicts.values())
-        else (0 if totals.verdicts["PASS"] else 3)
-    )
+    if totals.verdicts["PASS"] + totals.verdicts["INCONCLUSIVE"] < sum(totals.verdicts.values()):
+        return 1
+    return 0 if totals.verdicts["PASS"] else 3
 
 
 if __name__ == "__main__":
