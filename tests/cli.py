@@ -1,4 +1,4 @@
-"""Run `votesync` inside the test's own process, which saves the start of a Python."""
+"""Run `votesync` inside the test's own process, which saves the startup time of an interpreter."""
 
 import contextlib
 import os
@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[1]
 
 
 def votesync(directory, *words, code=0, **environment):
-    """Run a verb in a directory and check its exit code. Its output goes to files, so it looks like that of a pipe."""
+    """Run a command in a directory and check its exit code. Its output goes to files, so it is formatted as for a pipe."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_") and name != "NO_COLOR"}
     with contextlib.ExitStack() as stack:
         out, err = (stack.enter_context(tempfile.TemporaryFile("w+", encoding="utf-8")) for _ in range(2))
@@ -39,7 +39,7 @@ def votesync(directory, *words, code=0, **environment):
 
 
 def with_program(directory):
-    """Write a program `votesync` for this checkout into `directory`/bin; a PATH that begins there."""
+    """Write a `votesync` script for this checkout into `directory`/bin. Return a PATH that starts there."""
     program = directory / "bin" / "votesync"
     program.parent.mkdir(exist_ok=True)
     program.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m votesync_cli "$@"\n', "utf-8")
@@ -47,11 +47,11 @@ def with_program(directory):
     return f"{program.parent}{os.pathsep}{os.environ['PATH']}"
 
 
-def python(*words, code=0, env=None, **how):
-    """Run a Python of its own that finds this checkout, and check its exit code. `how` is passed on to `subprocess.run`."""
-    how = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "timeout": LIMIT, **how}
+def python(*words, code=0, env=None, **options):
+    """Run a Python subprocess that imports this checkout, and check its exit code. `options` go to `subprocess.run`."""
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True, "timeout": LIMIT, **options}
     done = subprocess.run(
-        [sys.executable, *words], env={**os.environ, "PYTHONPATH": str(ROOT), **(env or {})}, check=False, **how
+        [sys.executable, *words], env={**os.environ, "PYTHONPATH": str(ROOT), **(env or {})}, check=False, **options
     )
     assert "Traceback" not in done.stderr, done.stderr
     assert done.returncode == code, done.stderr

@@ -4,9 +4,11 @@ import pytest
 
 
 def mostly_long(cases, keep):
-    """The cases as parameters; all but `keep` of them, evenly spread, are marked as `long`."""
+    """Return the cases as parameters. All but `keep` evenly spread ones are marked as `long`."""
     kept = {len(cases) * (2 * number + 1) // (2 * keep) for number in range(keep)}
-    return [
-        pytest.param(*(case if isinstance(case, tuple) else (case,)), marks=() if at in kept else pytest.mark.long)
-        for at, case in enumerate(cases)
-    ]
+    parameters = []
+    for index, case in enumerate(cases):
+        values = case if isinstance(case, tuple) else (case,)
+        marks = () if index in kept else pytest.mark.long
+        parameters.append(pytest.param(*values, marks=marks))
+    return parameters

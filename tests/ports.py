@@ -13,8 +13,8 @@ _RANGE = 500
 _locks: list[IO[str]] = []
 
 
-def _own_range():
-    """The first port of a range that no other test process uses until this one ends.
+def _lock_range():
+    """Lock a range of ports for the lifetime of this process, and return its first port.
 
     The system uses ports from 32768 up for outgoing connections, and one of those could take the port of a node that is down.
     """
@@ -27,13 +27,13 @@ def _own_range():
     raise AssertionError("all ranges of ports are in use by other tests")
 
 
-FIRST = _own_range()
+FIRST = _lock_range()
 RESERVED = range(FIRST, FIRST + 50)  # for tests that count ports themselves
 _numbers: Iterator[int] = cycle(range(FIRST + 50, FIRST + _RANGE))
 
 
 def free_port():
-    """The next port of loopback that nobody uses."""
+    """Return the next unused loopback port."""
     for port in _numbers:
         with contextlib.suppress(OSError), socket.socket() as probe:
             probe.bind(("127.0.0.1", port))
@@ -42,5 +42,5 @@ def free_port():
 
 
 def free_ports(count):
-    """Several of them, all different."""
+    """Return several different unused ports."""
     return [free_port() for _ in range(count)]

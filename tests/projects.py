@@ -6,10 +6,10 @@ from votesync_cli.project.spec import ClusterSpec
 
 
 def parse(text, file, name, environment):
-    """What this text would say as `file`."""
+    """Load this text as if it were the compose file `file`."""
     return load(ComposeSources((file,), environment), name, text)
 
 
 def generated(directory, nodes=3, cluster="demo", **settings):
-    """The project that `generate` would write into a directory."""
+    """Return the project that `generate` would write into a directory."""
     return parse(render(ClusterSpec(cluster=cluster, nodes=nodes, **settings)), directory / "compose.yml", cluster, {})

@@ -1,4 +1,4 @@
-"""How much work a call is, in steps of the interpreter: the same on every machine, however busy."""
+"""Measures the work of a call in bytecodes, which is the same on every machine, however busy."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from typing import Any
 
 
 def steps(call: Callable[[], object]) -> int:
-    """How many bytecodes the call executes; what C does in one of them counts as one."""
+    """Return how many bytecodes the call executes. A call into C counts as one."""
     count = 0
 
     def trace(frame: FrameType, event: str, _: Any) -> Any:
         nonlocal count
-        frame.f_trace_opcodes, frame.f_trace_lines = True, False
-        count += event == "opcode"
+        frame.f_trace_opcodes = True
+        frame.f_trace_lines = False
+        if event == "opcode":
+            count += 1
         return trace
 
     before = sys.gettrace()

@@ -53,22 +53,22 @@ class Exchange(BaseHTTPRequestHandler):
         self.close_connection = True
         self.connection.shutdown(socket.SHUT_RDWR)
 
-    def stream(self, pieces):
+    def stream(self, chunks):
         """Answer with chunks, each sent immediately, until there are no more or the client disconnects."""
         self.send_response(200)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
         try:
             self.wfile.flush()
-            for piece in pieces:
-                self.wfile.write(b"%x\r\n%s\r\n" % (len(piece), piece))
+            for chunk in chunks:
+                self.wfile.write(b"%x\r\n%s\r\n" % (len(chunk), chunk))
                 self.wfile.flush()
             self.wfile.write(b"0\r\n\r\n")
         except OSError:
             self.close_connection = True
 
     def log_message(self, format, *args):
-        """Say nothing on stderr."""
+        """Suppress the log on stderr."""
 
 
 class _Server(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
@@ -98,7 +98,7 @@ class FakeDocker:
 
     @property
     def host(self):
-        """What DOCKER_HOST is to be."""
+        """The value for DOCKER_HOST."""
         return f"unix://{self.directory}/docker.sock"
 
     def on(self, method, pattern, answer):
@@ -108,7 +108,7 @@ class FakeDocker:
             self.routes.append((method, re.compile(pattern + r"(\?|$)"), reply))
 
     def engine(self):
-        """An engine on this socket."""
+        """Return an engine that uses this socket."""
         import docker
 
         return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), rootless=False, own_kernel=True)
@@ -126,11 +126,11 @@ class FakeDocker:
 
 
 def frame(text, stream=1):
-    """A piece of a log as the engine sends it."""
+    """Return a chunk of a log as the engine sends it."""
     data = text.encode()
     return struct.pack(">BxxxL", stream, len(data)) + data
 
 
 def stamp(second, nano=0):
-    """A time of the engine: so many seconds into an hour of 2026."""
+    """Return an engine timestamp, `second` seconds into a fixed hour of 2026."""
     return f"2026-11-23T23:{second // 60:02}:{second % 60:02}.{nano:09}Z"

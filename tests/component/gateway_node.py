@@ -1,4 +1,4 @@
-"""A node that decides at once, for tests of the client port: honest session rules, no votes, no disk."""
+"""A fake node for tests of the client port. It decides at once and enforces the session rules, with no votes or disk."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from node_runtime.protocol.messages import Message
 
 
 class OneNode:
-    """Decides each batch of messages as one round, when `is_deciding`; else it queues them up to `room`."""
+    """Decides each batch of messages as one round if `is_deciding`. Otherwise it queues up to `room` messages."""
 
     def __init__(
         self, node: int = 0, room: int = 8192, port: int = 0, cluster: str = "test", half_line_s: float = 0.3, **settings: Any
@@ -62,7 +62,7 @@ class OneNode:
             self.decide()
 
     def decide(self) -> None:
-        """Decide all that is queued, tell the clients, and read on."""
+        """Decide all queued messages, answer the clients, and resume reading."""
         self._round += 1
         rows: dict[tuple[str, Replies, bool], list[tuple[int, int | None, int | None]]] = {}
         for message, client in self.queue:

@@ -13,7 +13,7 @@ from votesync_cli.engines.local.processes import marked
 from votesync_cli.project.project_files import make_directory, user_of
 from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Service
 
-# Announces its start, then waits forever; on SIGTERM it prints a last word and exits with 0.
+# Announces its start, then waits forever; on SIGTERM it prints "bye" and exits with 0.
 WAITER = """
 import os, signal, sys
 signal.signal(signal.SIGTERM, lambda *_: (print("bye", flush=True), os._exit(0)))
@@ -42,8 +42,8 @@ def service(name, code, directory, *, id=0, role="client", **variables):
 def node(directory, id, code=WAITER, *, ports=(), sick=False, **variables):
     """A service that looks like a node; `sick` gives it a health check that fails immediately."""
     variables = {"PORT": str(RESERVED[id]), "CLUSTER_PORT": str(RESERVED[25 + id]), **variables}
-    made = service(f"cluster_sync_{id + 1}", code, directory, id=id, role="node", **variables)
-    return replace(made, ports=ports, healthcheck=Healthcheck(("true",), start_period=0.0) if sick else None)
+    base = service(f"cluster_sync_{id + 1}", code, directory, id=id, role="node", **variables)
+    return replace(base, ports=ports, healthcheck=Healthcheck(("true",), start_period=0.0) if sick else None)
 
 
 def project(directory, *services, name="toy"):
@@ -51,31 +51,31 @@ def project(directory, *services, name="toy"):
     return ComposeProject(name, directory, directory / "compose.yml", services)
 
 
-def start_all(engine, made):
-    """What `up` does, without waiting for anything."""
-    engine.prepare(made)
-    for one in made.services:
-        for mount in one.volumes:
-            make_directory(mount.source, user_of(one))
-        engine.create(made, one)
+def start_all(engine, project):
+    """Start all services as `up` does, without waiting for them."""
+    engine.prepare(project)
+    for service in project.services:
+        for mount in service.volumes:
+            make_directory(mount.source, user_of(service))
+        engine.create(project, service)
     engine.close()
 
 
-def remove_all(engine, made):
-    """What `down` does."""
-    for seen in engine.observe(made):
-        engine.remove(made, seen.service)
-    engine.teardown(made)
+def remove_all(engine, project):
+    """Remove all services as `down` does."""
+    for observed in engine.observe(project):
+        engine.remove(project, observed.service)
+    engine.teardown(project)
 
 
-def seen(engine, made, name="cluster_sync_1"):
-    """One service as the engine finds it."""
-    return next(one for one in engine.observe(made) if one.service == name)
+def seen(engine, project, name="cluster_sync_1"):
+    """Return one service as the engine observes it."""
+    return next(observed for observed in engine.observe(project) if observed.service == name)
 
 
-def pid_of(engine, made, name="cluster_sync_1"):
-    """The process of a service, which has to have one."""
-    pid = seen(engine, made, name).pid
+def pid_of(engine, project, name="cluster_sync_1"):
+    """Return the pid of a service, which must be running."""
+    pid = seen(engine, project, name).pid
     assert pid is not None
     return pid
 
@@ -90,17 +90,17 @@ def is_alive(pid):
 def sweep(directory):
     """Stop everything that a test left running under a directory, and report it."""
     left = marked(f"{directory}/")
-    for one in left:
-        os.kill(one.pid, signal.SIGKILL)
+    for process in left:
+        os.kill(process.pid, signal.SIGKILL)
     assert left == [], "nothing may be left running"
 
 
-def log_of(made, name):
-    """What a service has written so far."""
-    path = made.state_dir / "local" / made.name / f"{name}.log"
+def log_of(project, name):
+    """Return a service's log so far."""
+    path = project.state_dir / "local" / project.name / f"{name}.log"
     return path.read_text() if path.exists() else ""
 
 
-def file_of(made):
+def file_of(project):
     """The engine's state file."""
-    return made.state_dir / "local" / made.name / "state.json"
+    return project.state_dir / "local" / project.name / "state.json"

@@ -17,16 +17,23 @@ class MemoryEngine(Engine):
     name = "memory"
 
     def __init__(self, project=None, running=(), leader=0, **status):
-        self.services, self.faults, self.links, self.panels = {}, {}, {}, {}
-        self.calls, self.asked = [], []
-        self.leader, self.status = leader, status
-        self.prepared, self.after_create, self.lines = False, None, 20
+        self.services = {}
+        self.faults = {}
+        self.links = {}
+        self.panels = {}
+        self.calls = []
+        self.asked = []
+        self.leader = leader
+        self.status = status
+        self.prepared = False
+        self.after_create = None
+        self.lines = 20
         for service in running:
             self.create(project, service)
         self.calls.clear()
 
-    def _call(self, verb, name, state=None, exit_code=None):
-        self.calls.append(call := f"{verb} {name}")
+    def _call(self, action, name, state=None, exit_code=None):
+        self.calls.append(call := f"{action} {name}")
         if call in self.faults:
             raise self.faults[call]
         if state is not None:
@@ -37,7 +44,8 @@ class MemoryEngine(Engine):
         self.prepared = True
 
     def create(self, project, service):
-        name, nodes = service.name, range(len(project.nodes))
+        name = service.name
+        nodes = range(len(project.nodes))
         observed = Observed(name, service.role, service.id, "running", config_hash=service.config_hash)
         self.services[name] = self.after_create(service) if self.after_create else observed
         if service.role == "node":
@@ -117,7 +125,7 @@ class MemoryEngine(Engine):
         }
 
     def reached(self, project, node):
-        """The nodes that hear this one."""
+        """Return the nodes that receive this node's messages."""
         sender = self.links[project.nodes[node].name]
         others = [(other.id, self.links[other.name]) for other in project.nodes if other.id != node]
         return {other for other, links in others if sender.plan(other, 0) and not links.deaf_to(node, 0)}

@@ -22,7 +22,7 @@ each_loop = pytest.mark.usefixtures("loop")
 
 
 def free_addresses(count: int) -> dict[NodeId, Address]:
-    """Addresses of loopback that nobody uses."""
+    """Return unused loopback addresses, by node."""
     return {node: Address("127.0.0.1", port) for node, port in enumerate(free_ports(count))}
 
 
@@ -84,7 +84,7 @@ class Peer:
         self.transport.flush()
 
     def heard(self, peer: NodeId) -> list[PeerMessage]:
-        """What came from one peer."""
+        """Return the messages received from one peer."""
         return [message for sender, message in self.messages if sender == peer]
 
     def linked(self, *peers: NodeId) -> bool:
@@ -121,9 +121,9 @@ class Stranger:
 
     @classmethod
     async def dial(cls, address: Address, *first: bytes) -> Stranger:
-        stranger = cls(*await asyncio.open_connection(address.host, address.port))
-        await stranger.say(*first)
-        return stranger
+        connection = cls(*await asyncio.open_connection(address.host, address.port))
+        await connection.say(*first)
+        return connection
 
     async def say(self, *parts: bytes) -> None:
         for part in parts:
@@ -131,7 +131,7 @@ class Stranger:
             await self.writer.drain()
 
     async def hung_up_on(self) -> None:
-        """Wait for the node to end the connection; all that it ever says on it is an answer to a hello."""
+        """Wait for the node to close the connection. It may send nothing but an answer to a hello."""
         try:
             async with asyncio.timeout(LIMIT):
                 answer = await self.reader.read()
@@ -147,7 +147,7 @@ class Stranger:
         self.writer.close()
 
 
-def close_all(strangers: Sequence[Stranger]) -> None:
-    """Hang up."""
-    for stranger in strangers:
-        stranger.close()
+def close_all(connections: Sequence[Stranger]) -> None:
+    """Close the connections."""
+    for connection in connections:
+        connection.close()

@@ -11,11 +11,12 @@ from votesync_cli.project.sources import find
 
 
 class Workspace:
-    """One project in a directory of its own. Every verb finds `variables` in its environment."""
+    """One project in a directory of its own. Every command gets `variables` in its environment."""
 
     def __init__(self, directory, **variables):
         directory.mkdir(parents=True, exist_ok=True)
-        self.directory, self.variables = directory, variables
+        self.directory = directory
+        self.variables = variables
         self.output = directory / "shared_data" / "output.txt"
 
     @property
@@ -32,19 +33,19 @@ class Workspace:
         return {**os.environ, "PYTHONPATH": str(ROOT), **self.variables}
 
     def command(self, *words):
-        """A verb as a process."""
+        """Return the arguments that run a command as a subprocess."""
         return [sys.executable, "-m", "votesync_cli", *words]
 
     def begin(self, *words, **streams):
-        """Start a verb without waiting for it; its stderr is a pipe."""
+        """Start a command without waiting for it; its stderr is a pipe."""
         streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE, **streams}
         return subprocess.Popen(self.command(*words), cwd=self.directory, env=self.environment, text=True, **streams)
 
     def cli(self, *words, code=0):
-        """Run a verb and check its exit code."""
+        """Run a command and check its exit code."""
         return votesync(self.directory, *words, code=code, **self.variables)
 
     def rows(self, *words):
-        """The output of a verb with --json; `status` may end with 1, as it does during an election."""
+        """Return the rows of a command with --json. `status` may exit with 1, as it does during an election."""
         done = self.cli(*words, "--json", code=None if words[0] == "status" else 0)
         return [json.loads(line) for line in done.stdout.splitlines()]

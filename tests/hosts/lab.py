@@ -17,8 +17,9 @@ class Lab:
         self.directory.mkdir()
 
     def votesync(self, *words, code=0):
-        """What a verb prints. The machine may be busy, so those that change nodes get all the time they want."""
-        words = (*words, "--timeout", "600") if words[0] in {"up", "replace"} else words
+        """Run a command and return its output. Commands that change nodes get a long timeout, since the machine may be busy."""
+        if words[0] in {"up", "replace"}:
+            words = (*words, "--timeout", "600")
         return self.machines.votesync(self.directory, *words, manager=self.manager, code=code).stdout
 
     def up(self, *options):
@@ -26,7 +27,7 @@ class Lab:
         self.votesync("up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5", *options)
 
     def rows(self, *words):
-        """What a verb answers with --json."""
+        """Return the rows of a command with --json."""
         return [json.loads(line) for line in self.votesync(*words, "--json", code=None).splitlines()]
 
     def nodes(self):

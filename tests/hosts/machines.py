@@ -82,7 +82,7 @@ class Machines:
             until(lambda: subprocess.run(demote, capture_output=True).returncode == 0, f"host {host} is a worker")  # noqa: B023
 
     def votesync(self, directory, *words, manager=1, code=0):
-        """Run a verb on the operator's machine, which talks to the engine of one `manager`."""
+        """Run a command on the operator's machine, which talks to the engine of one `manager`."""
         with self.as_operator():
             return votesync(directory, *words, code=code, DOCKER_HOST=self.engine(manager), VOTESYNC_SWARM_HEARTBEAT="120")
 

@@ -37,9 +37,9 @@ def test_each_patch_applies_and_its_tests_exist(mutant, tmp_path):
 def test_a_patch_that_does_not_apply_is_an_error(tmp_path):
     stray = Mutant("stray", "0", "core/quorum.py", "no such line", "", ())
     copy_of(stray, tmp_path)
-    with pytest.raises(PatchError, match="stands 0 times"):
+    with pytest.raises(PatchError, match="occurs 0 times"):
         stray.apply(tmp_path)
-    with pytest.raises(PatchError, match="is no Python"):
+    with pytest.raises(PatchError, match="is not valid Python"):
         Mutant("syntax", "0", "core/quorum.py", "return nodes // 2 + 1", "return (", ()).apply(tmp_path)
 
 

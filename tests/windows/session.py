@@ -20,9 +20,9 @@ def run(words, stdin=""):
     code = 0
     began = time.monotonic()
     with contextlib.ExitStack() as stack:
-        place = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         names = ("given", "out", "err")
-        given, out, err = (stack.enter_context((place / name).open("w+", encoding="cp1252")) for name in names)
+        given, out, err = (stack.enter_context((directory / name).open("w+", encoding="cp1252")) for name in names)
         given.buffer.write(stdin.encode())
         given.seek(0)
         with mock.patch.multiple(sys, argv=["votesync", *words], stdin=given, stdout=out, stderr=err):
@@ -32,12 +32,12 @@ def run(words, stdin=""):
                 code = ended.code
             except BaseException:  # noqa: BLE001  # whatever it is, the test shall see it
                 traceback.print_exc()
-        said = []
+        outputs = []
         for stream in (out, err):
             stream.flush()
             stream.buffer.seek(0)
-            said.append(stream.buffer.read().decode("cp1252", "backslashreplace"))
-    return {"words": words, "code": code, "out": said[0], "err": said[1], "seconds": round(time.monotonic() - began, 1)}
+            outputs.append(stream.buffer.read().decode("cp1252", "backslashreplace"))
+    return {"words": words, "code": code, "out": outputs[0], "err": outputs[1], "seconds": round(time.monotonic() - began, 1)}
 
 
 def main():

@@ -27,7 +27,8 @@ def make_cluster(base_image, tmp_path, request, monkeypatch):
 @pytest.fixture
 def make_image(base_image, tmp_path):
     """Images of one test: a short name, and a Dockerfile that may copy from `tmp_path`/context."""
-    names, context = [], tmp_path / "context"
+    names = []
+    context = tmp_path / "context"
     context.mkdir()
 
     def make(name, dockerfile):

@@ -11,7 +11,7 @@ LABEL = "com.docker.compose.project"
 
 
 def docker(*words):
-    """What the docker command prints."""
+    """Run the docker command and return its output."""
     return subprocess.run(["docker", *words], capture_output=True, text=True, timeout=120, check=True).stdout
 
 
@@ -40,14 +40,14 @@ class Cluster(Workspace):
         super().__init__(directory, COMPOSE_PROJECT_NAME=project, VOTESYNC_BASE_IMAGE=base_image)
 
     def compose(self, *words):
-        """docker-compose in the same directory; what it prints."""
+        """Run docker-compose in the project's directory and return its output."""
         command = ["docker-compose", *words]
         done = subprocess.run(command, cwd=self.directory, env=self.environment, capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr
 
     def inspect(self, service):
-        """What docker knows of a service's container."""
+        """Return `docker inspect` of a service's container."""
         wanted = f"label=com.docker.compose.service={service}"
         identity = docker("ps", "-aq", "--filter", f"label={LABEL}={self.name}", "--filter", wanted).split()
         assert len(identity) == 1
@@ -63,9 +63,9 @@ class Cluster(Workspace):
     def leader(self, nodes=5):
         """The node that leads now."""
 
-        def look():
+        def single_leader():
             rows = self.rows("status")
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("state") == "running"]
             return len(rows) == nodes and len(leaders) == 1 and leaders
 
-        return until(look, "one node leads")[0]
+        return until(single_leader, "one node leads")[0]

@@ -11,7 +11,7 @@ from tests.long import mostly_long
 from tests.waiting import until
 
 
-def _traces() -> bool:
+def _can_trace() -> bool:
     """Whether strace is installed and allowed, which it may not be in a container."""
     if shutil.which("strace") is None:
         return False
@@ -22,30 +22,30 @@ def _traces() -> bool:
 
 
 class Tally:
-    """Which points were reached, by what was done there."""
+    """Counts which crash points were reached, by kind of fault."""
 
     def __init__(self) -> None:
         self.points: dict[str, list[bool]] = {}
 
     def note(self, name: str, reached: bool) -> None:
-        """One more."""
+        """Record whether one point was reached."""
         self.points.setdefault(name, []).append(reached)
 
     def lines(self) -> str:
-        """How many of how many."""
+        """Return a summary of the points that were reached."""
         return "; ".join(f"{name}: {sum(reached)} of {len(reached)} points" for name, reached in self.points.items())
 
 
 @pytest.fixture(scope="module")
 def tally():
-    """For all tests of a module."""
+    """A tally shared by all tests of a module."""
     return Tally()
 
 
 @pytest.fixture(scope="session")
 def strace():
     """Skips the test if processes cannot be traced."""
-    if not _traces():
+    if not _can_trace():
         pytest.skip("strace is missing (sudo apt install strace), or this machine lets nobody trace")
 
 

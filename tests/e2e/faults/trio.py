@@ -53,7 +53,7 @@ class Trio:
         assert node not in self._running
         for path in (self.shared, self.data(node)):
             path.mkdir(exist_ok=True)
-        # where seccomp makes the stops, which is quicker, Linux passes on no signal
+        # seccomp makes tracing faster, but Linux then delivers no injected signal
         quick = [] if any("signal=" in word for word in strace) else ["--seccomp-bpf"]
         tracer = ["strace", "-f", *quick, "-qq", "-o", str(self.calls), *strace] if strace else []
         peers = {peer: Address("127.0.0.1", self._ports[peer]) for peer in range(3)}
@@ -73,7 +73,8 @@ class Trio:
                 "MARKS_DIR": str(self.shared / "marks"),
                 "FILE": "copies",
             }
-        environment |= (QUICK if node == VICTIM else SLOW) if self._leads else {}
+        if self._leads:
+            environment |= QUICK if node == VICTIM else SLOW
         with (self.directory / f"out{node}").open("ab") as out, self.errors(node).open("ab") as errors:
             command = [*tracer, sys.executable, "-m", "node_runtime", "node"]
             self._running[node] = subprocess.Popen(command, cwd=ROOT, env=_environment(environment), stdout=out, stderr=errors)
@@ -88,11 +89,11 @@ class Trio:
         return self.directory / "calls"
 
     def code(self, node: int) -> int | None:
-        """How a node ended (negative: by a signal), None while it runs."""
+        """Return a node's exit code (negative for a signal), or None while it runs."""
         return self._running[node].poll()
 
     def forget(self, node: int) -> None:
-        """It has ended; it may be started again."""
+        """Reap a node that has exited, so that it can be started again."""
         assert self._running.pop(node).wait(LIMIT) is not None
 
     def end(self, node: int, number: signal.Signals = signal.SIGTERM) -> int:
@@ -105,14 +106,14 @@ class Trio:
         return code
 
     def close(self) -> None:
-        """End all that runs."""
+        """Kill all running nodes."""
         for node in list(self._running):
             if self.code(node) is None:
                 self.end(node, signal.SIGKILL)
             else:
                 self.forget(node)
 
-    # --- looking and sending ---
+    # --- observing and sending ---
 
     def status(self, node: int) -> dict[str, Any]:
         """The status of a node; empty if it does not respond."""
@@ -122,11 +123,11 @@ class Trio:
             return {}
 
     def is_well(self, node: int) -> bool:
-        """Whether it can decide."""
+        """Return True if a node reports that it is healthy."""
         return self.status(node).get("healthy") is True
 
     def send(self, through: int = 1) -> None:
-        """Twenty messages, one after the other, first through this node and through another where it dies.
+        """Send `MESSAGES` messages one at a time through this node, failing over if it dies.
 
         Raises: AssertionError where not all are acknowledged.
         """
@@ -149,9 +150,10 @@ class Trio:
             statuses = [self.status(node) for node in nodes]
             outputs = [self.outputs[node] for node in nodes] if self.outputs else [self.shared / "output.txt"]
             sizes = {output.stat().st_size if output.exists() else 0 for output in outputs}
-            return all(status.get("healthy") for status in statuses) and {
-                (status["decided"], status["written"]) for status in statuses
-            } == {(statuses[0]["decided"], size) for size in sizes}
+            if not all(status.get("healthy") for status in statuses):
+                return False
+            reported = {(status["decided"], status["written"]) for status in statuses}
+            return reported == {(statuses[0]["decided"], size) for size in sizes}
 
         until(same, f"nodes {list(nodes)} agree")
 
@@ -164,7 +166,8 @@ class Trio:
     def compare(self) -> None:
         """Verify the file against histories and journals; nothing may be decided in the meantime."""
         histories = read_histories(sorted((self.shared / "history").glob("*.jsonl")))
-        output, copies = self.outputs[0] if self.outputs else self.shared / "output.txt", dict(enumerate(self.outputs))
+        output = self.outputs[0] if self.outputs else self.shared / "output.txt"
+        copies = dict(enumerate(self.outputs))
         report = check(output, Evidence(histories, journals=[self.data(node) for node in range(3)], copies=copies))
         assert report.failed == (), text_of(report.page)
         verdicts = {verdict.rule: verdict.status for verdict in report.verdicts}

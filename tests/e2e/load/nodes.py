@@ -28,7 +28,8 @@ class Nodes:
         self.directory = directory
         self.count = count
         ports = free_ports(2 * count)
-        self.client_ports, self.peer_ports = ports[:count], ports[count:]
+        self.client_ports = ports[:count]
+        self.peer_ports = ports[count:]
         self.running: dict[int, subprocess.Popen[bytes]] = {}
         self._environment = dict(environment or {})
 
@@ -45,7 +46,8 @@ class Nodes:
 
     def start(self, node: int, stdout: Any = None) -> subprocess.Popen[bytes]:
         """Start a node; its vote log goes to `stdout`, or to a file."""
-        shared, data = self.directory / "shared", self.directory / f"data{node}"
+        shared = self.directory / "shared"
+        data = self.directory / f"data{node}"
         for path in (shared, data):
             path.mkdir(parents=True, exist_ok=True)
         settings = {
@@ -65,7 +67,7 @@ class Nodes:
         return self.running[node]
 
     def end(self, node: int, number: signal.Signals = signal.SIGTERM) -> int:
-        """Send a signal and wait for the end; the exit code."""
+        """Send a signal, wait for the node to exit, and return its exit code."""
         process = self.running.pop(node)
         process.send_signal(number)
         return process.wait(LIMIT)
@@ -93,7 +95,7 @@ class Nodes:
         return socket.create_connection(("127.0.0.1", self.client_ports[node]), timeout=LIMIT)
 
     def append(self, node: int, session: str, count: int, first: int = 1) -> list[dict[str, Any]]:
-        """Send messages one after the other; the replies."""
+        """Send messages one at a time, and return the replies."""
         replies = []
         with self.dial(node) as link, link.makefile("rb") as answers:
             for seq in range(first, first + count):

@@ -42,15 +42,15 @@ class Cluster(Workspace):
         self.cli("down")
         assert self.processes() == []
 
-    # --- looking ---
+    # --- observing ---
 
     def data(self):
-        """What is in it now."""
+        """Return the content of the output file."""
         return self.output.read_bytes() if self.output.exists() else b""
 
     def seen(self, name):
         """A service as the engine finds it."""
-        return next(one for one in self.engine.observe(self.project) if one.service == name)
+        return next(observed for observed in self.engine.observe(self.project) if observed.service == name)
 
     def pid(self, node):
         """The pid of a node."""
@@ -69,13 +69,12 @@ class Cluster(Workspace):
     def leader(self):
         """The node that leads now."""
 
-        def look():
-            leaders = [
-                node for node in range(self.nodes) if {"role": "leader", "healthy": True}.items() <= self.status(node).items()
-            ]
+        def single_leader():
+            healthy_leader = {"role": "leader", "healthy": True}.items()
+            leaders = [node for node in range(self.nodes) if healthy_leader <= self.status(node).items()]
             return len(leaders) == 1 and leaders
 
-        return until(look, "one node leads")[0]
+        return until(single_leader, "one node leads")[0]
 
     def has_caught_up(self, node):
         """Whether a node follows a leader and has decided what the leader has, or leads itself."""
@@ -116,7 +115,7 @@ class Cluster(Workspace):
         until(self._is_at_rest, "all nodes have the same, and it is written")
 
     def history(self, client):
-        """What a client wrote down of its messages."""
+        """Return the path of a client's history."""
         return self.directory / "shared_data" / "history" / f"client_{client + 1}.jsonl"
 
     def _is_at_rest(self):
@@ -124,15 +123,14 @@ class Cluster(Workspace):
         if not all(status.get("healthy") for status in statuses):
             return False
         decided = statuses[0]["decided"]
-        return {(status["last"], status["decided"], status["written"]) for status in statuses} == {
-            (decided, decided, len(self.data()))
-        }
+        reported = {(status["last"], status["decided"], status["written"]) for status in statuses}
+        return reported == {(decided, decided, len(self.data()))}
 
     def await_clients(self):
         """`votesync wait`: every client has ended with 0."""
         self.cli("wait", "--timeout", str(LIMIT))
 
-    # --- harm ---
+    # --- faults ---
 
     def kill(self, *nodes):
         """SIGKILL, all of them within a few milliseconds."""
@@ -149,7 +147,7 @@ class Cluster(Workspace):
         for node in nodes:
             until(lambda node=node: self.has_caught_up(node), f"node {node} catches up")
 
-    # --- judging ---
+    # --- verification ---
 
     def judge(self):
         """Verify the file against the clients' histories, with `verify` and with independent code."""
@@ -159,9 +157,9 @@ class Cluster(Workspace):
         assert report.failed == (), text_of(report.page)
         rules = ("framing", "order", "session-order", "complete", "no-loss", "no-duplicate", "no-invention", "real-time")
         assert {rule: verdicts[rule] for rule in rules} == dict.fromkeys(rules, Status.PASS), text_of(report.page)
-        self._judge_plainly(histories)
+        self._verify_independently(histories)
 
-    def _judge_plainly(self, histories):
+    def _verify_independently(self, histories):
         in_file = {}
         for match in _BLOCK.finditer(self.data()):
             in_file.setdefault(match[2].decode(), []).append(int(match[4]))
@@ -177,8 +175,12 @@ class Cluster(Workspace):
 
 def processes_of(directory):
     """The pids of all that the local engine runs for the projects below a directory, as /proc knows them."""
-    marks = ((one.pid, (one.info["environ"] or {}).get("VOTESYNC_LOCAL", "")) for one in psutil.process_iter(["environ"]))
-    return [pid for pid, mark in marks if mark.startswith(f"{directory.resolve()}/")]
+    pids = []
+    for process in psutil.process_iter(["environ"]):
+        marker = (process.info["environ"] or {}).get("VOTESYNC_LOCAL", "")
+        if marker.startswith(f"{directory.resolve()}/"):
+            pids.append(process.pid)
+    return pids
 
 
 def use_own_ports(file):
@@ -200,12 +202,12 @@ class Watcher:
         self._thread.start()
 
     def check(self):
-        """Nothing was ever removed, and the file was really read."""
+        """Assert that nothing was ever removed, and that the file was really read."""
         assert self.wrong == []
         assert self.last
 
     def close(self):
-        """Look no more."""
+        """Stop reading."""
         self._stop.set()
         self._thread.join()
 
@@ -233,6 +235,6 @@ def _is_served(history, size):
 
 
 def end(process, number):
-    """Send a signal and wait for the end; the exit code."""
+    """Send a signal, wait for the process to exit, and return its exit code."""
     process.send_signal(number)
     return process.wait(LIMIT)

@@ -1,6 +1,6 @@
-"""Python loads this at its start where it is in PYTHONPATH: from then on, the system answers as the one that `KERNEL` names.
+"""Makes system calls behave as on the system that `KERNEL` names. Python loads this at startup if it is in PYTHONPATH.
 
-Tables of what calls answer elsewhere, each with the source of the fact. Only Python's own calls pass through here, so uvloop
+Each emulated behavior cites its source. Only Python's own calls pass through here, so uvloop
 is hidden.
 """
 
@@ -20,7 +20,7 @@ Call = Callable[..., Any]
 
 
 def fail(error: int, *about: object) -> None:
-    """What a call does that the system refuses."""
+    """Raise the OSError of a refused system call."""
     raise OSError(error, os.strerror(error), *about)
 
 
@@ -49,23 +49,27 @@ def macos() -> None:
     # fsync(2) of macOS: the drive "may not physically write the data to the platters for quite some time"; F_FULLFSYNC does
     fcntl.F_FULLFSYNC = 51
     change(
-        fcntl, "fcntl", lambda usual: lambda handle, what, *more: fsync(handle) if what == 51 else usual(handle, what, *more)
+        fcntl,
+        "fcntl",
+        lambda original: lambda handle, what, *args: fsync(handle) if what == 51 else original(handle, what, *args),
     )
     os.fsync = lambda handle: sys.exit(f"fsync({handle}) reaches no platter")
 
     # xnu, bsd/kern/uipc_socket.c, sosetoptlock: "the socket has been shutdown, no more sockopt's": EINVAL
     class Socket(socket.socket):
         def setsockopt(self, *option: Any) -> None:
-            fail(errno.EINVAL) if is_over(self) else super().setsockopt(*option)
+            if is_over(self):
+                fail(errno.EINVAL)
+            super().setsockopt(*option)
 
     socket.socket = Socket
 
-    def without_proc(usual: Call) -> Call:
-        return lambda path, *more, **named: fail(errno.ENOENT, path) if _in_proc(path) else usual(path, *more, **named)
+    def without_proc(original: Call) -> Call:
+        return lambda path, *args, **kwargs: fail(errno.ENOENT, path) if _in_proc(path) else original(path, *args, **kwargs)
 
     change(os, "open", without_proc)
     change(builtins, "open", without_proc)
-    change(os.path, "exists", lambda usual: lambda path: not _in_proc(path) and usual(path))
+    change(os.path, "exists", lambda original: lambda path: not _in_proc(path) and original(path))
 
 
 def virtiofs() -> None:
@@ -73,10 +77,12 @@ def virtiofs() -> None:
     mount = os.environ["MOUNT"]
 
     # github.com/containers/podman/issues/27629: chmod of a socket: "Invalid argument"; 27630: "has no support for sockets"
-    def chmod(usual: Call) -> Call:
-        def changed(path: Any, *more: Any, **named: Any) -> None:
+    def chmod(original: Call) -> Call:
+        def changed(path: Any, *args: Any, **kwargs: Any) -> None:
             is_refused = str(path).startswith(mount) and stat.S_ISSOCK(os.stat(path).st_mode)
-            fail(errno.EINVAL, path) if is_refused else usual(path, *more, **named)
+            if is_refused:
+                fail(errno.EINVAL, path)
+            original(path, *args, **kwargs)
 
         return changed
 
@@ -92,11 +98,11 @@ def musl() -> None:
 def full() -> None:
     """A disk that is full as long as there is a file `FULL`."""
     is_full = os.environ["FULL"]
-    change(os, "posix_fallocate", lambda usual: lambda *to: fail(errno.ENOSPC) if os.path.exists(is_full) else usual(*to))
+    change(os, "posix_fallocate", lambda original: lambda *to: fail(errno.ENOSPC) if os.path.exists(is_full) else original(*to))
 
 
 def change(module: Any, name: str, new: Callable[[Call], Call]) -> None:
-    """Put another function in the place of one of the system's."""
+    """Replace a module's function with `new(original)`."""
     setattr(module, name, new(getattr(module, name)))
 
 
