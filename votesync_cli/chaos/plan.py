@@ -32,10 +32,10 @@ _AMOUNTS: Mapping[str, Sequence[float]] = {
 
 @dataclass(frozen=True, slots=True)
 class PlannedFault:
-    """One fault, which begins `start` seconds into the run and lasts `duration` seconds.
+    """One fault, which begins `at` seconds into the run and lasts `lasts` seconds. The field names are JSON keys.
 
     `order` is the order in which nodes (clients for `client`) are picked if the target leaves it open. The unit of
-    `amount` and `jitter` depends on the kind. `direction` says which of the target's links a cut drops: `out`, `in` or `both`.
+    `amount` and `jitter` depends on the kind. `way` says which of the target's links a cut drops: `out`, `in` or `both`.
     """
 
     number: int
