@@ -47,7 +47,7 @@ def diagnose(core: CoreState) -> Problem | None:
         return Problem(NO_QUORUM, "recovering a damaged journal from the other nodes")
     stall = _check_progress(core)
     if stall is not None and stall.code == UNAVAILABLE and _is_changing_leaders(core):
-        return stall
+        return stall  # the missing leader is only a consequence
     if isinstance(core.role, Leader):
         problem = _check_leader(core, core.role)
     else:
@@ -77,6 +77,7 @@ def _is_changing_leaders(core: CoreState) -> bool:
 
 
 def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
+    """Return a problem if this leader lacks a majority, cannot write the file, or has not decided its no-op yet."""
     cutoff = core.now - core.timing.election_max - core.election.slack
     heard_peers = [peer for peer in leader.peers.values() if peer.counts and peer.heard >= cutoff]
     heard = len(heard_peers) + 1  # including this node
@@ -90,6 +91,7 @@ def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
 
 
 def _check_membership(core: CoreState) -> Problem | None:
+    """Return a problem if this node is not a member of the cluster with its present journal."""
     if core.seat.is_new and is_outside(core):
         why = "not a member: waiting to be added to the cluster"
         if core.me not in core.first:
@@ -104,6 +106,7 @@ def _check_membership(core: CoreState) -> Problem | None:
 
 
 def _check_follower(core: CoreState) -> Problem | None:
+    """Return a problem if this node cannot write its copy, knows no leader, or is not heard by the leader."""
     if core.has_copy and core.file_error and core.file.state is not FileState.GOOD:
         return _file_problem(core)
     progress = core.progress

@@ -114,7 +114,9 @@ class SessionTable:
         """Undo the round that was applied last."""
         assert round_.index > self.final, (round_.index, self.final)
         for session in round_.sessions.names:
-            stage = self._active if session in self._active else self._fading
+            stage = self._active
+            if session not in stage:
+                stage = self._fading
             positions = stage[session]
             del positions[-2:]
             if not positions:
@@ -127,7 +129,9 @@ class SessionTable:
 
     def _activate(self, session: str) -> array[int]:
         """Make a session active, because a round is about to change it, and return its positions. They may be empty."""
-        positions = self._fading.pop(session) if session in self._fading else self._idle.row(session)
+        positions = self._fading.pop(session, None)
+        if positions is None:
+            positions = self._idle.row(session)
         self._active[session] = positions
         return positions
 

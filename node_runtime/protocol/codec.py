@@ -246,7 +246,9 @@ def _check_hello_versions(payload: memoryview) -> None:
 
 
 def _format_versions(oldest: int, newest: int) -> str:
-    return f"version {newest}" if oldest == newest else f"versions {oldest} to {newest}"
+    if oldest == newest:
+        return f"version {newest}"
+    return f"versions {oldest} to {newest}"
 
 
 def decode_frame(data: bytes, tag: bytes) -> Frame:

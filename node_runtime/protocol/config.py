@@ -32,7 +32,9 @@ class Address:
     port: int
 
     def __str__(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        if ":" in self.host:  # IPv6
+            return f"[{self.host}]:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @classmethod
     def parse(cls, text: str) -> Address:
@@ -100,7 +102,7 @@ class NodeConfig:
     tunables: Tunables = Tunables()
     tls: TlsFiles | None = None
     token_file: str | None = None
-    has_copy: bool = False  # `shared_dir` is this node's own, with a copy of the file
+    has_copy: bool = False  # this node keeps its own copy of the file in `shared_dir`
     marks_dir: str | None = None  # where the nodes put the marker files of their journals; None means `shared_dir`
     keep: str = "all"  # or "recent": journal segments before a checkpoint may be deleted
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
