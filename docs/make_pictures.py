@@ -212,11 +212,11 @@ def watch(page: Page, url: str) -> None:
     page.wait_for_selector("#entries .mine", timeout=90_000)
     page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
     page.evaluate("""() => {
-      const { player, run, filmOf } = votesync;
+      const { player, run, animationOf } = votesync;
       const typed = run.rounds.findIndex(({ lines }) => lines.some((line) => line[3] === "Hello, class"));
       const round = run.rounds[typed + 1] ?? run.rounds[typed];
-      const votes = filmOf(round).arrows.filter(({ kind }) => kind === "vote");
-      player.goTo(round, Math.min(...votes.map(({ a, b }) => (a + b) / 2)));
+      const votes = animationOf(round).arrows.filter(({ kind }) => kind === "vote");
+      player.goTo(round, Math.min(...votes.map(({ startMs, endMs }) => (startMs + endMs) / 2)));
       document.activeElement.blur();
     }""")
     page.mouse.move(0, 0)

@@ -2,16 +2,17 @@
 const lesson = {
   step: null,
   isPlayed: false,
-  take(step) {
+  setStep(step) {
     this.step = step;
     this.isPlayed = false;
     this.draw();
   },
   // Called for each frame of the player.
-  watch(scene, isOver) {
+  onFrame(scene, isOver) {
     if (this.step?.state !== "done" || this.isPlayed) return;
     const next = run.scenes[run.scenes.indexOf(scene) + 1];
-    this.isPlayed = scene.start > this.step.until || (isOver && !(next?.start <= this.step.until));
+    const hasMoreToPlay = next !== undefined && next.start <= this.step.until;
+    this.isPlayed = scene.start > this.step.until || (isOver && !hasMoreToPlay);
     if (this.isPlayed) this.draw();
   },
   draw() {
@@ -24,28 +25,29 @@ const lesson = {
     const isConcluded = step.state === "failed" || this.isPlayed;
     box.dataset.state = step.state === "done" && !isConcluded ? "running" : step.state;
     box.replaceChildren(
-      make("p", isConcluded ? step.conclusion : step.words),
-      make("code", `${step.number} of ${step.steps}   $ ${step.command}`),
+      createElement("p", isConcluded ? step.conclusion : step.intro),
+      createElement("code", `${step.number} of ${step.steps}   $ ${step.command}`),
     );
-    if (isConcluded && step.output) box.append(make("pre", step.output));
-    if (!acts.can) return;
-    if (step.state === "ready") box.append(this.makeButton("Do it", "do"));
-    else if (!isConcluded) box.append(make("button", "Watch …", { disabled: "" }));
-    else if (step.state === "done") box.append(this.makeButton(step.number < step.steps ? "Next step" : "Finish", "next"));
-    box.append(this.makeButton("End", "end"));
+    if (isConcluded && step.output) box.append(createElement("pre", step.output));
+    if (!server.isPresenter) return;
+    if (step.state === "ready") box.append(this.createStepButton("Do it", "do"));
+    else if (!isConcluded) box.append(createElement("button", "Watch …", { disabled: "" }));
+    else if (step.state === "done")
+      box.append(this.createStepButton(step.number < step.steps ? "Next step" : "Finish", "next"));
+    box.append(this.createStepButton("End", "end"));
   },
-  makeButton(text, op) {
-    return makeButton(text, async ({ target }) => {
+  createStepButton(text, op) {
+    return createButton(text, async ({ target }) => {
       target.disabled = true;
       const awaited = op === "do" ? player.awaitEffect() : null;
-      await acts.post("lesson", { op });
+      await server.post("lesson", { op });
       player.stopAwaiting(awaited);
     });
   },
   openMenu(lessons, from) {
     const start = (name) => {
       menu.close();
-      acts.post("lesson", { op: "start", name });
+      server.post("lesson", { op: "start", name });
     };
     const box = from.getBoundingClientRect();
     const choices = lessons.map(([name, summary]) => [summary, () => start(name)]);

@@ -1,32 +1,36 @@
-// What makes the page live: updates from the server, and orders to the cluster. A page that is a file has none of it.
-const NO_EFFECT_MS = 2500; // after which an order that has changed nothing gets its reply as a caption
+// The live page: updates from the server, and actions on the cluster. The page of a recorded run uses none of this.
+const NO_EFFECT_MS = 2500; // if an action has changed nothing after this time, the server's reply is shown as the caption
 
-const acts = {
-  can: false,
-  followed: null,
+const server = {
+  isPresenter: false, // whether this tab has the key, and may act on the cluster
   key: "",
+  // Return the server's reply. If the request fails, show the reason and return null.
   async post(path, body) {
     try {
-      const answer = await fetch(path, {
+      const response = await fetch(path, {
         method: "POST",
         headers: { "Content-Type": "application/json", "X-Votesync-Key": this.key },
         body: JSON.stringify(body),
       });
-      const reply = await answer.json();
-      if (!answer.ok) player.notice(reply.text);
-      return answer.ok ? reply : null;
+      const reply = await response.json();
+      if (response.ok) return reply;
+      player.showNotice(reply.text);
     } catch {
-      player.notice("The server does not answer. Is `votesync live` still running?");
-      return null;
+      player.showNotice("The server does not answer. Is `votesync live` still running?");
     }
+    return null;
   },
-  async order(verb, words = []) {
+  async runAction(command, args = []) {
     menu.close();
     const awaited = player.awaitEffect();
-    const reply = await this.post("act", { verb, words: words.map(String) });
-    if (reply) setTimeout(() => player.stopAwaiting(awaited) && player.notice(reply.text), NO_EFFECT_MS);
-    else player.stopAwaiting(awaited);
-    return reply;
+    const reply = await this.post("act", { verb: command, words: args.map(String) });
+    if (!reply) {
+      player.stopAwaiting(awaited);
+      return;
+    }
+    setTimeout(() => {
+      if (player.stopAwaiting(awaited)) player.showNotice(reply.text);
+    }, NO_EFFECT_MS);
   },
 };
 
@@ -37,18 +41,18 @@ const presenter = {
   tab: Math.random(),
   view: null,
   timer: null,
-  // Tell the guests. Of several tabs of the presenter, the one that was used last leads.
+  // Send the current view to the guests. If the presenter has several tabs, the one that was used last is followed.
   announce() {
     const leads = !this.view || this.view.tab === this.tab || navigator.userActivation?.isActive;
     if (!this.isSharing || !leads || this.timer) return;
     this.timer = setTimeout(() => {
       this.timer = null;
       const { scene, ms, playing, speed, view } = player;
-      if (scene) acts.post("view", { tab: this.tab, kind: scene.kind, start: scene.start, ms, playing, speed, view });
+      if (scene) server.post("view", { tab: this.tab, kind: scene.kind, start: scene.start, ms, playing, speed, view });
     }, 150);
   },
-  take(view) {
-    const isOld = !this.view && view.playing; // from before this page was opened: it has played on since
+  setView(view) {
+    const isOld = !this.view && view.playing; // sent before this page was opened, and the presenter has played on since
     this.view = view;
     if (!isOld) this.apply();
   },
@@ -59,7 +63,7 @@ const presenter = {
     if (scene !== player.scene || !view.playing || Math.abs(view.ms - player.ms) > 500) player.show(scene, view.ms);
     if (view.view !== player.view) showView(view.view);
     player.setSpeed(view.speed);
-    player.toggle(view.playing);
+    player.setPlaying(view.playing);
   },
   follow(isFollowed) {
     this.isFollowed = isFollowed;
@@ -75,8 +79,8 @@ $("follow").onclick = () => presenter.follow(!presenter.isFollowed);
 // --- the connection ---
 let guestsMayWrite = false;
 function showForm() {
-  $("write").hidden = !acts.can && !guestsMayWrite;
-  $("recipient").hidden = !acts.can;
+  $("write").hidden = !server.isPresenter && !guestsMayWrite;
+  $("recipient").hidden = !server.isPresenter;
   $("guests").checked = guestsMayWrite;
   filePanel.redraw();
 }
@@ -87,14 +91,14 @@ async function connect(live) {
     sessionStorage.setItem("votesync-key", key);
     history.replaceState(null, "", location.pathname); // a projector shows the address
   }
-  acts.key = sessionStorage.getItem("votesync-key") ?? "";
-  const reply = await acts.post("hello", {});
-  acts.can = Boolean(reply?.can);
-  if (acts.can) offerOrders(live);
-  if (reply?.guests) offerSharing(reply);
-  $("follow").hidden = acts.can;
-  presenter.follow(!acts.can);
-  messages.offerNodes();
+  server.key = sessionStorage.getItem("votesync-key") ?? "";
+  const reply = await server.post("hello", {});
+  server.isPresenter = Boolean(reply?.can);
+  if (server.isPresenter) showActionButtons(live);
+  if (reply?.guests) showShareButton(reply);
+  $("follow").hidden = server.isPresenter;
+  presenter.follow(!server.isPresenter);
+  messages.updateRecipients();
   listen(live.cursor);
 }
 
@@ -102,28 +106,28 @@ function listen(cursor) {
   const stream = new EventSource(`events?cursor=${cursor}`);
   let isPolling = false; // the server ends each stream at once if this browser has too many
   const on = (name, handle) => stream.addEventListener(name, (event) => handle(JSON.parse(event.data)));
-  const takeRun = (content) => {
-    run.take(content);
-    messages.offerNodes();
+  const updateRun = (content) => {
+    run.update(content);
+    messages.updateRecipients();
     player.refresh();
   };
   const setConnection = (problem) => {
-    player.lost = problem;
-    player.ask();
+    player.connectionProblem = problem;
+    player.requestFrame();
   };
-  on("update", takeRun);
-  on("between", takeRun);
-  on("violations", (violations) => takeRun({ violations }));
-  on("proof", showProof);
-  on("messages", (all) => messages.take(all));
-  on("lesson", (step) => lesson.take(step));
-  on("view", (view) => presenter.take(view));
+  on("update", updateRun);
+  on("between", updateRun);
+  on("violations", (violations) => updateRun({ violations }));
+  on("proof", showVerdict);
+  on("messages", (all) => messages.update(all));
+  on("lesson", (step) => lesson.setStep(step));
+  on("view", (view) => presenter.setView(view));
   on("problem", (problem) => {
     player.problem = problem;
-    player.ask();
+    player.requestFrame();
   });
-  on("guestsMayWrite", (may) => {
-    guestsMayWrite = may;
+  on("guestsMayWrite", (isAllowed) => {
+    guestsMayWrite = isAllowed;
     showForm();
   });
   on("poll", () => (isPolling = true));
@@ -140,31 +144,32 @@ function listen(cursor) {
   };
 }
 
-function offerOrders(live) {
-  const addButton = (text, title, act) => $("orders").append(makeButton(text, act, { title }));
-  const addOrder = (text, title, verb, ...words) =>
+function showActionButtons(live) {
+  const addButton = (text, title, onClick) => $("orders").append(createButton(text, onClick, { title }));
+  const addAction = (text, title, command, ...args) =>
     addButton(text, title, async ({ target }) => {
       target.disabled = true;
-      await acts.order(verb, words);
+      await server.runAction(command, args);
       target.disabled = false;
     });
   const hasLeader = !live.isForeign || run.rounds.some((round) => round.leader !== null);
   $("orders").hidden = false;
-  if (hasLeader) addOrder("Kill the leader", "The others elect a new one", "kill", "leader");
-  addOrder("Split the cluster", "The leader and some others are cut off from the majority", "partition", "minority");
+  if (hasLeader) addAction("Kill the leader", "The others elect a new one", "kill", "leader");
+  addAction("Split the cluster", "The leader and some others are cut off from the majority", "partition", "minority");
   if (hasLeader)
-    addOrder("Split the vote", "The leader dies while the links are slow, so there are several candidates", "split-vote");
-  addOrder("Heal", "Start all nodes, and heal all faults", "recover");
-  if (hasLeader) addButton("Lessons", "Six short ones, on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
+    addAction("Split the vote", "The leader dies while the links are slow, so there are several candidates", "split-vote");
+  addAction("Heal", "Start all nodes, and heal all faults", "recover");
+  if (hasLeader)
+    addButton("Lessons", "Six short lessons on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
 }
 
-function offerSharing({ guests, code: [size, path] }) {
-  const svg = shape("svg", { viewBox: `0 0 ${size} ${size}`, role: "img", "aria-label": `A QR code for ${guests}` });
-  shape("path", { d: path, stroke: "#000", "stroke-width": 1 }, svg);
+function showShareButton({ guests, code: [size, path] }) {
+  const svg = createShape("svg", { viewBox: `0 0 ${size} ${size}`, role: "img", "aria-label": `A QR code for ${guests}` });
+  createShape("path", { d: path, stroke: "#000", "stroke-width": 1 }, svg);
   $("picture").replaceChildren(svg);
   $("address").textContent = guests;
   $("share").hidden = false;
   $("share").onclick = () => $("code").showModal();
-  $("guests").onchange = () => acts.post("guests", { mayWrite: $("guests").checked });
+  $("guests").onchange = () => server.post("guests", { mayWrite: $("guests").checked });
   presenter.isSharing = true;
 }

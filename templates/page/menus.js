@@ -1,15 +1,15 @@
 // Tooltips, and the menus of nodes and links.
-function popUp(box, children, x, y) {
+function showPopup(box, children, x, y) {
   box.replaceChildren(...children);
   box.hidden = false;
-  box.style.left = 0; // or it would be measured with the room that it had last time
+  box.style.left = 0; // otherwise its width would be limited by its previous position
   box.style.left = `${Math.max(0, Math.min(innerWidth - box.offsetWidth, x))}px`;
   box.style.top = `${Math.max(0, Math.min(innerHeight - box.offsetHeight, y))}px`;
 }
-const tip = {
+const tooltip = {
   show(lines, x, y) {
-    const rows = lines.filter(Boolean).map((line, place) => make(place ? "div" : "strong", line));
-    popUp($("tip"), rows, x + 14, y + 16);
+    const rows = lines.filter(Boolean).map((line, index) => createElement(index === 0 ? "strong" : "div", line));
+    showPopup($("tip"), rows, x + 14, y + 16);
   },
   hide() {
     $("tip").hidden = true;
@@ -18,21 +18,26 @@ const tip = {
 
 // --- menus of nodes and links ---
 const menu = {
-  opened: null,
-  open(title, choices, x, y, from) {
-    this.opened = from;
-    tip.hide();
-    popUp($("menu"), [make("p", title), ...choices.map(([name, act]) => makeButton(name, act, { role: "menuitem" }))], x, y);
+  opener: null, // the element that gets the focus back
+  open(title, choices, x, y, opener) {
+    this.opener = opener;
+    tooltip.hide();
+    showPopup(
+      $("menu"),
+      [createElement("p", title), ...choices.map(([name, onClick]) => createButton(name, onClick, { role: "menuitem" }))],
+      x,
+      y,
+    );
     $("menu").querySelector("button")?.focus();
   },
   close() {
     if (!$("menu").hidden) {
       $("menu").hidden = true;
-      this.opened?.focus?.();
+      this.opener?.focus?.();
     }
   },
 };
-const NODE_ORDERS = {
+const NODE_ACTIONS = {
   down: { start: "Start it" },
   paused: { unpause: "Resume it", kill: "Kill it" },
   running: {
@@ -43,24 +48,26 @@ const NODE_ORDERS = {
     partition: "Cut it off",
   },
 };
-const choicesOf = (orders, words) => Object.entries(orders).map(([verb, name]) => [name, () => acts.order(verb, words)]);
-function describeNode(id, look) {
-  const { term, leader, last, fault } = look.nodes[id];
+// Turn { command: label } into the [label, handler] pairs of a menu.
+const toChoices = (actions, args) =>
+  Object.entries(actions).map(([command, label]) => [label, () => server.runAction(command, args)]);
+function describeNode(id, snapshot) {
+  const { term, leader, last, fault } = snapshot.nodes[id];
   return [
-    `Node ${id}: ${labelOf(id, look) || "running"}`,
+    `Node ${id}: ${nodeLabel(id, snapshot) || "running"}`,
     `Term ${term ?? "unknown"}, last round ${last ?? "unknown"}`,
     leader !== null && leader !== id && `Follows node ${leader}`,
     fault && `Fault: ${fault}`,
   ];
 }
-function nodeMenu(id, x, y, from) {
-  if (!acts.can) {
-    tip.show(describeNode(id, player.look), x, y);
+function openNodeMenu(id, x, y, from) {
+  if (!server.isPresenter) {
+    tooltip.show(describeNode(id, player.snapshot), x, y);
     return;
   }
   const present = states.at(run.end);
   const process = present.nodes[id]?.process ?? "down";
-  const choices = choicesOf(NODE_ORDERS[process] ?? NODE_ORDERS.running, [id]);
+  const choices = toChoices(NODE_ACTIONS[process] ?? NODE_ACTIONS.running, [id]);
   const send = (cutsOff) => () => {
     menu.close();
     messages.sendTo(id, cutsOff);
@@ -70,79 +77,91 @@ function nodeMenu(id, x, y, from) {
   if (process === "running" && present.leaders[0] === id) choices.push(["Cut it off, and send it a message", send(true)]);
   menu.open(`Node ${id}`, choices, x, y, from);
 }
-function linksMenu(links, x, y, from) {
-  const words = links.map((link) => link.join("-")),
-    [title, them] = links.length > 1 ? [`${links.length} links:`, "them"] : ["The link", "it"],
-    orders = { cut: `Cut ${them}`, delay: `Slow ${them} down by 100 ms` };
-  if (words.some((link) => link in states.at(run.end).links)) orders.heal = "Heal all faults";
-  menu.open(`${title} ${links.map((link) => link.join("–")).join(", ")}`, choicesOf(orders, words), x, y, from);
+// Open the menu for some links, each given as [node, node].
+function openLinksMenu(links, x, y, from) {
+  const names = links.map((link) => link.join("-"));
+  const title = links.length > 1 ? `${links.length} links:` : "The link";
+  const them = links.length > 1 ? "them" : "it";
+  const actions = { cut: `Cut ${them}`, delay: `Slow ${them} down by 100 ms` };
+  if (names.some((name) => name in states.at(run.end).links)) actions.heal = "Heal all faults";
+  menu.open(`${title} ${links.map((link) => link.join("–")).join(", ")}`, toChoices(actions, names), x, y, from);
 }
 
-// --- the ring takes clicks, keys, and a line that is drawn across links ---
-let knife = null;
-const crosses = ([x1, y1], [x2, y2], [x3, y3], [x4, y4]) => {
-  const side = (ax, ay, bx, by, cx, cy) => Math.sign((bx - ax) * (cy - ay) - (by - ay) * (cx - ax));
-  return (
-    side(x1, y1, x2, y2, x3, y3) !== side(x1, y1, x2, y2, x4, y4) &&
-    side(x3, y3, x4, y4, x1, y1) !== side(x3, y3, x4, y4, x2, y2)
-  );
-};
-const placeIn = (event) => {
+// --- input on the ring: clicks, keys, and a line that is dragged across links to select them ---
+const MIN_CUT_LENGTH = 24; // pixels; a shorter line counts as a click
+let cutLine = null;
+
+// Return on which side of the line from a to b a point lies: -1, 0 or 1.
+const sideOf = ([ax, ay], [bx, by], [x, y]) => Math.sign((bx - ax) * (y - ay) - (by - ay) * (x - ax));
+const segmentsCross = (a, b, c, d) => sideOf(a, b, c) !== sideOf(a, b, d) && sideOf(c, d, a) !== sideOf(c, d, b);
+const nodesOfLink = (element) => element.dataset.link.split("-").map(Number);
+
+function positionInRing(event) {
   const box = ring.svg.getBoundingClientRect();
   return [event.clientX - box.left, event.clientY - box.top];
-};
+}
+
+// Return the links that a line crosses, or the link that was clicked.
+function findSelectedLinks({ from, to, target }) {
+  if (Math.hypot(to[0] - from[0], to[1] - from[1]) > MIN_CUT_LENGTH) {
+    const crossed = [...ring.links.values()].filter(({ a, b }) =>
+      segmentsCross(from, to, ring.positions[a], ring.positions[b]),
+    );
+    return crossed.map(({ a, b }) => [a, b]);
+  }
+  const clicked = target.closest(".link");
+  return clicked ? [nodesOfLink(clicked)] : [];
+}
+
 ring.svg.addEventListener("pointerdown", (event) => {
   menu.close();
-  tip.hide();
+  tooltip.hide();
   const dot = ring.dots.find(({ g }) => g.contains(event.target));
   if (dot) {
     presenter.stopFollowing();
-    player.toggle(false);
-    tip.show(describeMessage(dot.arrow, player.scene), event.clientX, event.clientY);
+    player.setPlaying(false);
+    tooltip.show(describeMessage(dot.arrow, player.scene), event.clientX, event.clientY);
     return;
   }
-  if (!acts.can || event.target.closest(".node")) return;
-  knife = { from: placeIn(event), to: placeIn(event), line: shape("line", { class: "knife" }, ring.svg), target: event.target };
+  if (!server.isPresenter || event.target.closest(".node")) return;
+  const position = positionInRing(event);
+  cutLine = {
+    from: position,
+    to: position,
+    element: createShape("line", { class: "cut-line" }, ring.svg),
+    target: event.target,
+  };
   ring.svg.setPointerCapture(event.pointerId);
 });
 ring.svg.addEventListener("pointermove", (event) => {
-  if (!knife) return;
-  knife.to = placeIn(event);
-  ["x1", "y1", "x2", "y2"].forEach((name, place) => knife.line.setAttribute(name, [...knife.from, ...knife.to][place]));
+  if (!cutLine) return;
+  cutLine.to = positionInRing(event);
+  setEnds(cutLine.element, cutLine.from, cutLine.to);
 });
 ring.svg.addEventListener("pointerup", (event) => {
-  if (!knife) return;
-  const { from, to, line, target } = knife,
-    long = Math.hypot(to[0] - from[0], to[1] - from[1]),
-    own = target.closest(".link");
-  knife = null;
-  line.remove();
-  const cut =
-    long > 24
-      ? [...ring.links.values()]
-          .filter(({ a, b }) => crosses(from, to, ring.places[a], ring.places[b]))
-          .map(({ a, b }) => [a, b])
-      : own
-        ? [own.dataset.link.split("-").map(Number)]
-        : [];
-  if (cut.length) linksMenu(cut, event.clientX, event.clientY);
+  if (!cutLine) return;
+  const links = findSelectedLinks(cutLine);
+  cutLine.element.remove();
+  cutLine = null;
+  if (links.length) openLinksMenu(links, event.clientX, event.clientY);
 });
 ring.svg.addEventListener("click", (event) => {
   const node = event.target.closest(".node");
-  if (node) nodeMenu(Number(node.dataset.node), event.clientX, event.clientY, node);
+  if (node) openNodeMenu(Number(node.dataset.node), event.clientX, event.clientY, node);
 });
 ring.svg.addEventListener("keydown", (event) => {
-  const node = event.target.closest(".node"),
-    link = event.target.closest(".link");
+  const node = event.target.closest(".node");
+  const link = event.target.closest(".link");
   if (event.key !== "Enter" || !(node || link)) return;
   event.preventDefault();
   event.stopPropagation();
-  const box = event.target.getBoundingClientRect(),
-    x = box.left + box.width / 2,
-    y = box.top + box.height / 2;
-  node ? nodeMenu(Number(node.dataset.node), x, y, node) : linksMenu([link.dataset.link.split("-").map(Number)], x, y, link);
+  const box = event.target.getBoundingClientRect();
+  const x = box.left + box.width / 2;
+  const y = box.top + box.height / 2;
+  if (node) openNodeMenu(Number(node.dataset.node), x, y, node);
+  else openLinksMenu([nodesOfLink(link)], x, y, link);
 });
 document.addEventListener("pointerdown", (event) => {
   if (!event.target.closest("#menu, #ring")) menu.close();
-  if (!event.target.closest("#ring")) tip.hide();
+  if (!event.target.closest("#ring")) tooltip.hide();
 });

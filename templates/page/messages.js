@@ -1,7 +1,7 @@
-// Messages that are written on the page: the form, and those that still wait.
+// Messages that are typed on the page: the form, and the list of those that are still waiting.
 const messages = {
   all: [],
-  own: new Set(), // the ids of this tab's messages whose outcome it has not shown yet
+  ownIds: new Set(), // the ids of this tab's messages whose outcome it has not shown yet
   unsent: [], // typed, but the server has not answered yet
   get waiting() {
     return [...this.all.filter(({ state }) => state === "waiting"), ...this.unsent];
@@ -10,30 +10,34 @@ const messages = {
     const draft = { text, node, cutsOff };
     this.unsent.push(draft);
     this.draw();
-    const reply = await acts.post("messages", draft);
+    const reply = await server.post("messages", draft);
     this.unsent = this.unsent.filter((other) => other !== draft);
-    if (reply) this.own.add(reply.id);
-    this.take(this.all);
+    if (reply) this.ownIds.add(reply.id);
+    this.update(this.all);
     return Boolean(reply);
   },
-  take(all) {
+  update(all) {
     this.all = all;
     for (const { id, state, round, text, reason } of all) {
-      if (state === "waiting" || !this.own.delete(id)) continue;
-      if (state === "written" && round) player.follow(round, text);
-      else player.notice(state === "written" ? `“${text}” is written.` : reason, 8000);
+      if (state === "waiting" || !this.ownIds.has(id)) continue;
+      this.ownIds.delete(id);
+      if (state === "written" && round) player.showOwnMessage(round, text);
+      else player.showNotice(state === "written" ? `“${text}” is written.` : reason, 8000);
     }
     this.draw();
   },
   draw() {
     const rows = this.waiting.map(({ text, node }) =>
-      make("li", [make("i", node === null ? "sending" : `waits at node ${node}`), make("span", text)]),
+      createElement("li", [
+        createElement("i", node === null ? "sending" : `waits at node ${node}`),
+        createElement("span", text),
+      ]),
     );
     $("waiting").replaceChildren(...rows.slice(-3));
     filePanel.redraw();
   },
-  // Offer the present members as recipients.
-  offerNodes() {
+  // Offer the current members as recipients.
+  updateRecipients() {
     const { members } = states.at(run.end);
     const select = $("recipient");
     if (select.dataset.members === members.join()) return;
@@ -56,5 +60,6 @@ $("write").onsubmit = async (event) => {
   if (!text.trim()) return;
   $("text").value = "";
   const node = $("recipient").value === "" ? null : Number($("recipient").value);
-  if (!(await messages.send(text, node))) $("text").value ||= text; // refused: nobody wants to type it again
+  const isAccepted = await messages.send(text, node);
+  if (!isAccepted) $("text").value ||= text; // so that it need not be typed again
 };

@@ -16,8 +16,8 @@ const UNKNOWN_STATE = {
   outlook: "",
 };
 
-// Values that each hold from a time on.
-class Track {
+// A value that changes over time.
+class TimeSeries {
   points = [];
   add(start, value) {
     const last = this.points.at(-1);
@@ -27,14 +27,15 @@ class Track {
     if (this.points.length > MAX_POINTS) this.points.splice(0, MAX_POINTS / 2);
   }
   at(t) {
-    return this.points[after(this.points, t) - 1]?.value;
+    return this.points[indexAfter(this.points, t) - 1]?.value;
   }
 }
 
-const termAt = (terms, round) => terms.findLast(([first]) => first <= round)?.[1] ?? null;
+// Return the term of a round. `terms` has [first round, term] for each term in a log.
+const termAt = (terms, round) => terms.findLast(([firstRound]) => firstRound <= round)?.[1] ?? null;
 
 const states = {
-  frames: new Track(),
+  frames: new TimeSeries(),
   progress: new Map(),
   timers: new Map(),
   add({ frames, progress, timers }) {
@@ -43,12 +44,12 @@ const states = {
       nodes = { ...nodes, ...frame.nodes };
       this.frames.add(t, { ...frame, nodes });
     }
-    for (const [t, node, round] of rowsOf(progress, 3)) {
-      if (!this.progress.has(node)) this.progress.set(node, new Track());
+    for (const [t, node, round] of splitRows(progress, 3)) {
+      if (!this.progress.has(node)) this.progress.set(node, new TimeSeries());
       this.progress.get(node).add(t, round);
     }
     for (const [node, start, end, timeout] of timers) {
-      if (!this.timers.has(node)) this.timers.set(node, new Track());
+      if (!this.timers.has(node)) this.timers.set(node, new TimeSeries());
       this.timers.get(node).add(start, { start, end, timeout });
     }
   },
@@ -66,7 +67,7 @@ const states = {
     const round = this.progress.get(node)?.at(Math.max(0, t)) ?? -1;
     return round < 0 ? null : round;
   },
-  // The share of its election timeout that a follower has left, or null while it hears its leader.
+  // Return the share of its election timeout that a follower has left, or null while it hears its leader.
   timerAt(node, t) {
     const timer = this.timers.get(node)?.at(t);
     if (!timer || t >= timer.end) return null;
@@ -74,4 +75,4 @@ const states = {
   },
 };
 
-run.take({ ...data, rows: data.rounds });
+run.update({ ...data, rows: data.rounds });

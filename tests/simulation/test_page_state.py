@@ -23,7 +23,7 @@ class PageShowsTheTruth(Checker):
         self.moments = 0
         self.known_rounds = 0
         self._old_logs = old_logs
-        self.history = StateHistory(zero=0)
+        self.history = StateHistory(origin=0)
         self._states = {}  # by time: what was compared with the truth
         self._fold = ClusterFold()
         self._reader = LogReader()

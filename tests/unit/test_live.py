@@ -39,12 +39,13 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
     maker.now += 5_000_000
     maker.start(3)
     maker.say(3, "follow", leader=2)
-    happened = find_moments(draw_timeline(maker.recording()))
-    kinds = [moment.kind for moment in happened]
+    diagram = draw_timeline(maker.recording())
+    kinds = [kind for _, _, kind, *_ in run_data(diagram, "t")["between"]["moments"]]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
+    happened = find_moments(diagram)
     (second,) = [moment for moment in happened if moment.kind == "election" and moment.term == 2]
-    assert second.nodes == (2,)
+    assert second.lanes == (2,)
     assert second.text.startswith("node 2 leads term 2 with the votes of 0, 1 and 2")
     assert [arrow.kind for arrow in second.arrows].count("elects") == 2
     assert second.end - second.t < 1_000_000, (
@@ -63,9 +64,10 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
         maker.say(0, event, **more)
         maker.say(1, event, at=maker.now + 3000, **more)
     picture = draw_timeline(maker.recording())
-    (healed,) = [moment for moment in find_moments(picture) if moment.kind == "heal"]
+    moments = run_data(picture, "t")["between"]["moments"]
+    (healed_at,) = [start + duration for start, duration, kind, *_ in moments if kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
-    assert healed.end == max(band.end for band in picture.bands)
+    assert healed_at == max(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round():
@@ -201,8 +203,9 @@ def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
 def test_an_idle_node_dies_when_the_others_lose_it():
     maker = RunMaker(3)
     maker.say(0, "peer_down", after=60_000_000, peer=1, reason="closed")
-    (down,) = [moment for moment in find_moments(draw_timeline(maker.recording())) if moment.kind == "down"]
-    assert down.t >= 60_000_000
+    bands = run_data(draw_timeline(maker.recording()), "t")["between"]["bands"]
+    (down_since,) = [start for _, start, _, kind, *_ in bands if kind == "down"]
+    assert down_since >= 60_000_000
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
@@ -303,7 +306,7 @@ def test_guests_write_now_and_then_and_only_if_the_page_is_shared():
     assert mine.refuses("a", "again") == ""
     now[0] += 1
     assert [mine.refuses(f"guest {n}", "hi") for n in range(PER_SECOND)] == [""] * PER_SECOND
-    assert "once" in mine.refuses("one too many", "hi")
+    assert "Too many guests" in mine.refuses("one too many", "hi")
     assert guard(is_shared=False).refuses("a", "hello") != ""
 
 

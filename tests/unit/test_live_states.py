@@ -18,7 +18,7 @@ class Script:
     """A cluster whose node 0 leads term 1, and whose logs end with round 3."""
 
     def __init__(self, size=5):
-        self.history = StateHistory(zero=0)
+        self.history = StateHistory(origin=0)
         self.now = 0
         self._voters = list(range(size))
         self._reader = LogReader()
@@ -66,9 +66,9 @@ class Script:
 @pytest.mark.parametrize(
     ("dead", "caption", "outlook"),
     [
-        ([3], "Node 3 is down.", "Four of five nodes are a majority, and go on."),
+        ([3], "Node 3 is down.", "Four of five nodes are a majority, so the cluster keeps working."),
         ([0], "The leader, node 0, is down.", "Nothing is decided until a leader is elected."),
-        ([2, 3, 4], "Nodes 2, 3 and 4 are down.", "A majority takes three of five nodes, so nothing can be decided."),
+        ([2, 3, 4], "Nodes 2, 3 and 4 are down.", "A majority needs three of five nodes, so nothing can be decided."),
         ([0, 1, 2, 3, 4], "Nodes 0, 1, 2, 3 and 4 are down.", "The cluster is down."),
     ],
 )
@@ -97,7 +97,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     script.log(1, "vote", first=4, round=4, ok=True)
     script.report(2, 2, 2, 4, [[1, 1], [4, 2]], decided=4)
     assert script.frame["leaders"] == [2, 0]
-    assert script.frame["outlook"] == "Node 0 still thinks that it leads term 1, but it can decide nothing."
+    assert script.frame["outlook"] == "Node 0 still thinks that it leads term 1, but it cannot decide any rounds."
     script.heal()
     for node in (0, 1):
         script.report(node, 2, 2, 4, [[1, 1], [4, 2]], decided=4)
@@ -105,7 +105,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
     assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
     assert [voter for voter, _ in script.history.finder.moments[2].votes] == [1]
-    assert healed == "The network is whole again."
+    assert healed == "The network is healed."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
 

@@ -6,9 +6,10 @@ import pytest
 
 from tests.unit.run_maker import RunMaker
 from votesync_cli.insight.explain import build_explanation
+from votesync_cli.insight.fault_intervals import find_noticed_intervals
 from votesync_cli.insight.lookup import explain_line, explain_message
 from votesync_cli.insight.report.scan import scan_rounds
-from votesync_cli.insight.timeline.diagram import DiagramScope, draw_timeline, whole_bands
+from votesync_cli.insight.timeline.diagram import DiagramScope, draw_timeline
 from votesync_cli.insight.timeline.long_page import LongPage
 from votesync_cli.insight.timeline.page import describe_run, entries, run_data
 from votesync_cli.votes.blocks import rounds_in
@@ -58,7 +59,7 @@ def test_windows_have_the_rounds_and_statistics_of_the_whole_run(index, whole):
     windows = windows_of(index, 61)
     assert [view for window in windows for view in window.rounds] == whole.rounds
     assert scan_rounds(index.read_outline(), windows) == scan_rounds(whole, [whole])
-    assert whole_bands(index.read_outline()) == whole_bands(whole)
+    assert find_noticed_intervals(index.read_outline()) == find_noticed_intervals(whole)
     assert [number for rounds in index.split_rounds() for number in rounds if number in whole.traces] == sorted(whole.traces)
 
 

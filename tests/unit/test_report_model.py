@@ -7,14 +7,14 @@ from verify_maker import write_history
 
 from tests.unit import snapshot
 from tests.unit.run_maker import EPOCH, RunMaker, story
+from votesync_cli.insight.fault_intervals import FaultInterval, find_noticed_intervals
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.clients import clients
-from votesync_cli.insight.report.happenings import FaultSpan, by_hand, stretches
+from votesync_cli.insight.report.happenings import FaultSpan, by_hand, merge_fault_intervals
 from votesync_cli.insight.report.markdown import escaped, fenced, report_markdown
 from votesync_cli.insight.report.moments import DRAWN, KINDS
 from votesync_cli.insight.report.nodes import Reign, VoteStats, find_reigns
 from votesync_cli.insight.report.story import run_story
-from votesync_cli.insight.timeline.diagram import Band, live_picture, noticed_bands
 from votesync_cli.verify.history import read_histories
 from votesync_cli.votes.recording import Deed, deeds_of, pauses
 
@@ -59,20 +59,26 @@ def test_a_dead_leader_leads_until_another_node_loses_contact():
     assert second.node == 1
 
 
-def test_a_node_is_down_since_contact_was_lost_and_simultaneous_faults_are_merged():
+def test_a_node_is_down_since_contact_was_lost():
     maker = RunMaker()
     maker.say(1, "peer_down", after=700_000, peer=3, reason="connection lost")
-    bands = [
-        Band(3, 1_500_000, 9_000_000, "down", ""),
-        Band(1, 8_000_000, 9_000_000, "down", ""),
-        Band(0, 100, 3_000_000, "cut", ""),
-        Band(2, 200, 3_000_100, "cut", ""),
-        Band(4, 300, 4_000_000, "cut", ""),
+    lost_at = maker.now
+    maker.now += 1_000_000
+    maker.start(3)
+    (down,) = find_noticed_intervals(maker.recording())
+    assert (down.node, down.kind, down.start, down.is_open) == (3, "down", lost_at, False)
+
+
+def test_simultaneous_faults_are_merged():
+    intervals = [
+        FaultInterval(3, 1_500_000, 9_000_000, "down", ""),
+        FaultInterval(1, 8_000_000, 9_000_000, "down", ""),
+        FaultInterval(0, 100, 3_000_000, "cut", ""),
+        FaultInterval(2, 200, 3_000_100, "cut", ""),
+        FaultInterval(4, 300, 4_000_000, "cut", ""),
     ]
-    picture = live_picture(maker.recording(), {}, 0, maker.now)
-    picture.bands = bands
-    spans = stretches(noticed_bands(picture), range(5))
-    down = FaultSpan(maker.now, 9_000_000, "down", (3,))
+    spans = merge_fault_intervals(intervals)
+    down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
     assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
     assert [stretch.text(5) for stretch in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
     assert FaultSpan(0, 1, "cut", (0, 1, 2)).text(3) == "cut at all nodes"

@@ -260,7 +260,7 @@ def test_events_of_short_rounds_far_apart_are_distinguishable():
 
 
 def test_the_axis_is_monotonic_and_stays_within_its_bounds():
-    axis = Axis([5, 900, 7, 7, 100_000], least=50.0, most=60.0)
+    axis = Axis([5, 900, 7, 7, 100_000], min_length=50.0, max_length=60.0)
     places = [axis.at(t) for t in range(0, 110_000, 500)]
     assert places == sorted(places)
     assert 50.0 <= axis.length <= 60.0

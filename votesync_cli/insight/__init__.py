@@ -1,1 +1,1 @@
-"""What the evidence shows: the state of a cluster, why a block is where it is, a run as a diagram or a report."""
+"""Analysis of a cluster or a run: its current state, explanations of blocks, diagrams and reports."""

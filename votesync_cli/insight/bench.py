@@ -1,4 +1,4 @@
-"""The load that `bench` generates, the growth of the shared file meanwhile, and the result. Pure."""
+"""The parts of `bench` that do no I/O: the load plan, the growth rate of the shared file, and the result."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from votesync_cli.result import Answer, Part, Table
 from votesync_cli.votes.blocks import LineCounter
 from votesync_cli.votes.text import duration, round_numbers
 
-ROWS = 14  # of the histogram, at most
+ROWS = 14
 RATES_KEPT = 60
 
 
@@ -40,14 +40,16 @@ class LoadPlan:
         check_range("--for", self.seconds, 0.5, 3600)
 
     def words(self, nodes: Mapping[int, str], name: str) -> list[str]:
-        """The command that generates the load, to be run next to a node; `nodes` are the addresses by id.
+        """Return the command that generates the load, to be run next to a node. `nodes` maps ids to addresses.
 
-        What needs not be said is not: the nodes may be of an older version.
+        Options with default values are omitted, because nodes of an older version may not know them.
         """
         command = ["python", "-m", "node_runtime", "bench", "--name", name]
-        named = list(nodes) != list(range(len(nodes)))
-        command += [word for node, at in nodes.items() for word in ("--node", f"{node}={at}" if named else at)]
-        command += [] if self.history else ["--no-history"]
+        needs_ids = list(nodes) != list(range(len(nodes)))
+        for node, address in nodes.items():
+            command += ["--node", f"{node}={address}" if needs_ids else address]
+        if not self.history:
+            command.append("--no-history")
         command += ["--clients", str(self.clients), "--in-flight", str(self.in_flight)]
         return [*command, "--size", str(self.size), "--for", f"{self.seconds:g}"]
 
@@ -58,57 +60,70 @@ class FileMeter(LineCounter):
     def __init__(self, nodes: Sequence[int]) -> None:
         self._headers = {node: BLOCK_START + b"%d " % node for node in nodes}
         super().__init__([*self._headers.values(), ROUND_END])
-        self._last_look = 0.0, dict(self.counts), 0
-        self.rates: deque[float] = deque(maxlen=RATES_KEPT)  # messages per second at the last looks
+        self._last_seconds = 0.0
+        self._last_counts = dict(self.counts)
+        self._last_size = 0
+        self.rates: deque[float] = deque(maxlen=RATES_KEPT)  # messages per second in the latest samples
 
     def look(self, seconds: float) -> tuple[Table, str]:
-        """The rates since the last look, `seconds` after the start: a table of messages, and a sentence about rounds."""
-        (before, counts, size), self._last_look = self._last_look, (seconds, dict(self.counts), self.size)
-        passed = max(seconds - before, 0.1)  # the first looks come at once, and would show a spike
-        rates = {pattern: (count - counts[pattern]) / passed for pattern, count in self.counts.items()}
-        rounds = rates.pop(ROUND_END)
-        self.rates.append(messages := sum(rates.values()))
+        """Return the rates since the last sample as a table of messages and a summary. `seconds` counts from the start."""
+        elapsed = max(seconds - self._last_seconds, 0.1)  # the first samples are close together, and would show a spike
+        rates = {pattern: (count - self._last_counts[pattern]) / elapsed for pattern, count in self.counts.items()}
+        byte_rate = (self.size - self._last_size) / elapsed
+        self._last_seconds = seconds
+        self._last_counts = dict(self.counts)
+        self._last_size = self.size
+
+        round_rate = rates.pop(ROUND_END)
+        message_rate = sum(rates.values())
+        self.rates.append(message_rate)
         rows = [
             (str(node), f"{rates[header]:,.0f}", f"{self.counts[header]:,}") for node, header in sorted(self._headers.items())
         ]
-        rows.append(("all", f"{messages:,.0f}", f"{sum(self.counts[header] for header in rates):,}"))
-        columns, each = ("node", "msg/s", "messages"), f", {messages / rounds:,.1f} messages each" if rounds else ""
-        sentence = f"{seconds:.0f} s  {rounds:,.0f} rounds/s{each}  {(self.size - size) / passed / 1e6:,.2f} MB/s"
-        return Table(columns, tuple(rows), frozenset(columns)), sentence
+        total = sum(self.counts[header] for header in rates)
+        rows.append(("all", f"{message_rate:,.0f}", f"{total:,}"))
+        columns = ("node", "msg/s", "messages")
+        per_round = f", {message_rate / round_rate:,.1f} messages each" if round_rate else ""
+        summary = f"{seconds:.0f} s  {round_rate:,.0f} rounds/s{per_round}  {byte_rate / 1e6:,.2f} MB/s"
+        return Table(columns, tuple(rows), frozenset(columns)), summary
 
 
 def bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any]) -> Answer:
-    """Rate, latencies, histogram and errors, from the `report` of `python -m node_runtime bench`.
+    """Build the output of `bench` from the `report` of `python -m node_runtime bench`.
 
-    The exit code is 1 if nothing was acknowledged or the fate of some messages is unknown.
+    The exit code is 1 if nothing was acknowledged or the outcome of some messages is unknown.
     """
-    each = f"{report['in_flight']} in flight each" if report["in_flight"] > 1 else "one in flight each"
+    in_flight = "one in flight each"
+    if report["in_flight"] > 1:
+        in_flight = f"{report['in_flight']} in flight each"
     head = (
-        f"{report['rate']:,.0f} messages/s acknowledged: {report['clients']} clients, {each}, {report['size']} bytes, "
+        f"{report['rate']:,.0f} messages/s acknowledged: {report['clients']} clients, {in_flight}, {report['size']} bytes, "
         f"{report['seconds']:g} s, {nodes} nodes, writer {writer}."
     )
     names = (("p50", "p50_us"), ("p90", "p90_us"), ("p99", "p99_us"), ("p99.9", "p999_us"), ("max", "max_us"))
     latencies = "  ".join(f"{name} {duration(report[key])}" for name, key in names)
-    parts: list[Part] = [head, f"latency  {latencies}", "", _histogram(coarse(report["histogram"]))]
+    parts: list[Part] = [head, f"latency  {latencies}", "", _histogram_table(coarse(report["histogram"]))]
     if report["errors"]:
         error_counts = ", ".join(f"{code} {count:,}" for code, count in sorted(report["errors"].items()))
         parts += ["", f"Clients had to reconnect: {error_counts}."]
     if report["unknown"]:
-        parts += ["", f"{report['unknown']:,} messages were not acknowledged within 3 s of the end; their fate is unknown."]
+        parts += ["", f"{report['unknown']:,} messages were not acknowledged within 3 s of the end; their outcome is unknown."]
     sent = report["acked"] + report["unknown"]
     if report.get("noted", sent) < sent:
         left_out = f"{sent - report['noted']:,} of {sent:,}"
-        parts += ["", f"`votesync verify` cannot check {left_out} messages: its history has no room for them."]
+        parts += ["", f"`votesync verify` cannot check {left_out} messages: the history is full."]
     row = {"verb": "bench", "project": project, "nodes": nodes, "writer": writer, **report}
-    return Answer(parts, [row], 0 if report["messages"] and not report["unknown"] else 1)
+    has_succeeded = report["messages"] and not report["unknown"]
+    return Answer(parts, [row], 0 if has_succeeded else 1)
 
 
-def _histogram(rows: Sequence[tuple[int, int]]) -> Table:
-    most = max((count for _, count in rows), default=0)
+def _histogram_table(rows: Sequence[tuple[int, int]]) -> Table:
+    largest = max((count for _, count in rows), default=0)
     total = sum(count for _, count in rows)
     cells = tuple((duration(upper), f"{count:,}", f"{count / total:.1%}") for upper, count in rows)
     columns = ("up to", "messages", "share")
-    return Table(columns, cells, frozenset(columns), tuple(count / most if most else 0.0 for _, count in rows))
+    bars = tuple(count / largest if largest else 0.0 for _, count in rows)
+    return Table(columns, cells, frozenset(columns), bars)
 
 
 def coarse(rows: Sequence[Sequence[int]]) -> list[tuple[int, int]]:
@@ -118,11 +133,11 @@ def coarse(rows: Sequence[Sequence[int]]) -> list[tuple[int, int]]:
         counts[next(limit for limit in round_numbers() if limit >= upper)] += count
     if not counts:
         return []
-    upto = itertools.takewhile(lambda limit: limit <= max(counts), round_numbers())
-    limits = [limit for limit in upto if limit >= min(counts)]
+    candidates = itertools.takewhile(lambda limit: limit <= max(counts), round_numbers())
+    limits = [limit for limit in candidates if limit >= min(counts)]
     step = 1 if len(limits) <= ROWS else 3
-    parts = [limits[start : start + step] for start in range(0, len(limits), step)]
-    return [(part[-1], sum(counts[limit] for limit in part)) for part in parts]
+    groups = [limits[start : start + step] for start in range(0, len(limits), step)]
+    return [(group[-1], sum(counts[limit] for limit in group)) for group in groups]
 
 
 def report_of(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
@@ -133,8 +148,8 @@ def report_of(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
     report = json_object(stdout.strip().rpartition(b"\n")[2])
     if "histogram" in report:
         return report
-    words = stderr.decode(errors="replace").strip().splitlines()
-    reason = words[-1] if words else f"exit code {code} and no output"
+    error_lines = stderr.decode(errors="replace").strip().splitlines()
+    reason = error_lines[-1] if error_lines else f"exit code {code} and no output"
     raise CommandFailed(
         f"The load generator failed: {reason}.",
         "Is the cluster up (`votesync status`)? If the nodes run an older image, run `votesync up` again.",

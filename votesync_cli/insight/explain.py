@@ -1,4 +1,4 @@
-"""Explains why a block is where it is: its way from the client to the acknowledgement, step by step. Pure.
+"""Explains why a block is where it is, step by step from the client to the acknowledgement. Pure.
 
 Every step is based on the vote logs or the client histories; `missing` names what they do not show. Times are on the axis of
 the `Recording`.
@@ -23,11 +23,11 @@ from votesync_cli.votes.text import duration
 from votesync_cli.votes.wording import past, phrase
 
 STEPS = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
-_NAMES = {"happening": "meanwhile", "acked": "answered"}
+_STEP_LABELS = {"happening": "meanwhile", "acked": "answered"}  # where the table differs from the kind in the JSON
 
 
 class ExplainedStep(NamedTuple):
-    """One step at time `t`. `sure` is False if the time is an estimate."""
+    """One step at time `t`. `is_exact` is False if the time is an estimate."""
 
     t: int
     kind: str
@@ -37,7 +37,7 @@ class ExplainedStep(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """`us` microseconds from one stage to the next; `text` completes "it waited …"."""
+    """The time from one stage to the next, in microseconds. `text` completes the sentence "it waited …"."""
 
     stage: str
     us: int
@@ -46,7 +46,7 @@ class Wait(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """The answer. `message` is None if the question was about a round, `place` if there is no file."""
+    """The result of `explain`. `message` is None if the question was about a round, `file_round` if there is no file."""
 
     question: str
     round: int | None
@@ -82,33 +82,43 @@ class Explanation:
             lines = (str(block.line), header), (str(block.line + 1), body)
             parts += ["", Quote(lines)]
         if self.steps:
-            parts += ["", Table(("after", "", ""), tuple(map(self._cells, self.steps)), frozenset({"after"}))]
+            parts += ["", Table(("after", "", ""), tuple(map(self._format_step, self.steps)), frozenset({"after"}))]
         if self.longest is not None and len(self.waits) > 1:
             waits = [wait for wait in self.waits if wait.us]
             bars = tuple(wait.us / max(1, self.longest.us) for wait in waits)
             rows = tuple((duration(wait.us), wait.text) for wait in waits)
             parts += ["", Table(("waited", ""), rows, frozenset({"waited"}), bars)]
-        return (*parts, *(text for sentence in self.missing for text in ("", sentence)))
+        for sentence in self.missing:
+            parts += ["", sentence]
+        return tuple(parts)
 
-    def _cells(self, step: ExplainedStep) -> tuple[str, str, str]:
-        about = "" if step.sure else "~"
-        return about + duration(step.t - self.zero), _NAMES.get(step.kind, step.kind), step.text
+    def _format_step(self, step: ExplainedStep) -> tuple[str, str, str]:
+        prefix = "" if step.sure else "~"
+        return prefix + duration(step.t - self.zero), _STEP_LABELS.get(step.kind, step.kind), step.text
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object."""
-        zero, place, trace = self.zero, self.place, self.trace
-        block = place.block if place else None
-        proposals = [*replaced(trace), *([trace.winner] if trace.winner else [])] if trace else []
+        """Yield the explanation as one JSON object."""
+        origin = self.zero
+        file_round = self.place
+        block = file_round.block if file_round else None
+        ballots = []
+        turns = []
+        if self.trace:
+            proposals = replaced(self.trace)
+            if self.trace.winner:
+                proposals.append(self.trace.winner)
+            ballots = [_ballot_json(self.trace, proposal, origin) for proposal in proposals]
+            turns = [_hold_json(hold, origin) for hold in holds(self.trace)]
         yield {
             "question": self.question,
             "round": self.round,
             "block": block and pick(block, "line", "offset", "node", "session", "time", "text", "number"),
-            "message": self.message and _message_json(self.message, zero),
-            "file": place and _file_json(place),
-            "ballots": [_ballot_json(trace, proposal, zero) for proposal in proposals if trace],
-            "turns": [_held_json(held, zero) for held in (holds(trace) if trace else [])],
+            "message": self.message and _message_json(self.message, origin),
+            "file": file_round and _file_json(file_round),
+            "ballots": ballots,
+            "turns": turns,
             "steps": [
-                {"us": step.t - zero, "step": step.kind, "node": step.node, "text": step.text, "sure": step.sure}
+                {"us": step.t - origin, "step": step.kind, "node": step.node, "text": step.text, "sure": step.sure}
                 for step in self.steps
             ],
             "waits": [wait._asdict() for wait in self.waits],
@@ -119,30 +129,43 @@ class Explanation:
 
 
 def build_explanation(
-    question: str, recording: Recording, trace: RoundTrace | None, place: FileRound | None, message: Sent | None
+    question: str, recording: Recording, trace: RoundTrace | None, file_round: FileRound | None, message: Sent | None
 ) -> Explanation:
-    """Compose the answer."""
-    hold = _hold_of(trace, place.block if place else None) if trace else None
-    steps = sorted([*_client_steps(message), *(_round_steps(trace, hold) if trace else [])], key=lambda step: step.t)
-    every = sorted([*steps, *_between(recording, steps)], key=lambda step: (step.t, STEPS.index(step.kind)))
-    spent = tuple(_waits(message, trace, hold, [e for e in recording.events if isinstance(e, Leader | Timeout)]))
-    index = trace.round if trace else message.round if message else None
-    why = [*_why_there(index, place, message), *(_why_then(trace, hold, place) if trace else ()), *_longest(spent)]
-    missing = tuple(_missing(recording, trace, message, place))
-    return Explanation(question, index, place, message, trace, tuple(every), spent, tuple(why), missing)
+    """Build the explanation of a block, a round or a message from the evidence that was found for it."""
+    steps = list(_client_steps(message))
+    round_number = message.round if message else None
+    hold = None
+    if trace:
+        round_number = trace.round
+        hold = _find_hold(trace, file_round.block if file_round else None)
+        steps += _round_steps(trace, hold)
+    steps.sort(key=lambda step: step.t)
+    steps += list(_disruption_steps(recording, steps))
+    steps.sort(key=lambda step: (step.t, STEPS.index(step.kind)))
+
+    disruptions = [event for event in recording.events if isinstance(event, Leader | Timeout)]
+    waits = tuple(_list_waits(message, trace, hold, disruptions))
+    why = list(_describe_position(round_number, file_round, message))
+    if trace:
+        why += _describe_decision(trace, hold, file_round)
+    why += _describe_longest_wait(waits)
+    missing = tuple(_list_missing_evidence(recording, trace, message, file_round))
+    return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing)
 
 
-def _hold_of(trace: RoundTrace, block: Block | None) -> Held | None:
-    """The hold under which the block was written, or the last one of the round."""
+def _find_hold(trace: RoundTrace, block: Block | None) -> Held | None:
+    """Return the hold during which the block was written. Without a block, return the last hold of the round."""
     all_holds = holds(trace)
-    if not all_holds or block is None:
-        return all_holds[-1] if all_holds else None
-    last = max(held.grant.attempt for held in all_holds)
+    if not all_holds:
+        return None
+    if block is None:
+        return all_holds[-1]
+    last_attempt = max(hold.grant.attempt for hold in all_holds)
     for grant in reversed(trace.grants):
         for number, turn in enumerate(grant.turns, grant.turn):
             if turn.start <= block.offset < turn.end:
-                fitting = [held for held in all_holds if held.turn <= number <= held.upto]
-                return max(fitting, key=lambda held: (held.sure, held.grant.attempt == last, held.end), default=None)
+                matching = [hold for hold in all_holds if hold.turn <= number <= hold.upto]
+                return max(matching, key=lambda hold: (hold.sure, hold.grant.attempt == last_attempt, hold.end), default=None)
     return None
 
 
@@ -169,53 +192,71 @@ def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep
             yield ExplainedStep(start, "replaced", proposal.leader, text)
     if trace.winner is not None:
         yield from _ballot_steps(trace, trace.winner)
-    yield from (ExplainedStep(grant.t, "granted", grant.node, past(grant) or "") for grant in trace.grants)
-    yield from (ExplainedStep(stall.t, "stalled", stall.node, phrase(stall)) for stall in trace.timeouts)
-    for held in holds(trace):
-        wrote = f"node {held.writer} wrote {turns_text(held.turn, held.upto)}"
-        if held.stale is not None:
+    for grant in trace.grants:
+        yield ExplainedStep(grant.t, "granted", grant.node, past(grant) or "")
+    for stall in trace.timeouts:
+        yield ExplainedStep(stall.t, "stalled", stall.node, phrase(stall))
+    for other_hold in holds(trace):
+        wrote = f"node {other_hold.writer} wrote {turns_text(other_hold.turn, other_hold.upto)}"
+        if other_hold.stale is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
-            yield ExplainedStep(held.stale.t, "wrote", held.writer, f"{wrote} {harmless}")
-        elif held.sure or held == hold:
-            yield ExplainedStep(held.end, "wrote", held.writer, wrote, held.sure)
-    yield from (ExplainedStep(report.t, "written", report.node, past(report) or "") for report in trace.written[:1])
+            yield ExplainedStep(other_hold.stale.t, "wrote", other_hold.writer, f"{wrote} {harmless}")
+        elif other_hold.sure or other_hold == hold:
+            yield ExplainedStep(other_hold.end, "wrote", other_hold.writer, wrote, other_hold.sure)
+    if trace.written:
+        report = trace.written[0]
+        yield ExplainedStep(report.t, "written", report.node, past(report) or "")
 
 
 def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedStep]:
     if (start := proposed_at(proposal)) is not None:
-        of = f" with {plural(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
-        yield ExplainedStep(start, "proposed", proposal.leader, f"node {proposal.leader} proposed round {trace.round}{of}")
+        text = f"node {proposal.leader} proposed round {trace.round}{_describe_contents(proposal)}"
+        yield ExplainedStep(start, "proposed", proposal.leader, text)
     for cast in casts(trace, proposal):
         if cast.t is not None:
             is_needless = _is_needless(cast, proposal)
-            # A leader does not log votes that come after the round was written: only when they were sent is known.
-            endings = [*trace.written[:1], proposal.decided] if is_needless else []
-            at = max([cast.t, *(event.t for event in endings if event is not None)])
-            yield ExplainedStep(at, "vote", cast.node, _voted(cast, proposal), not is_needless)
+            t = cast.t
+            if is_needless:
+                # A leader does not log votes that arrive after the round was written, so only the sending time is known.
+                endings = [*trace.written[:1], proposal.decided]
+                t = max([t, *(event.t for event in endings if event is not None)])
+            yield ExplainedStep(t, "vote", cast.node, _describe_vote(cast, proposal), not is_needless)
     if proposal.decided is not None:
         yield ExplainedStep(proposal.decided.t, "decided", proposal.decided.node, past(proposal.decided) or "")
 
 
+def _describe_contents(proposal: Proposal) -> str:
+    """Return ` with 3 messages`, or an empty string if the ballot is in no log."""
+    if proposal.ballot is None:
+        return ""
+    return f" with {plural(proposal.ballot.count, 'message')}"
+
+
 def _is_needless(cast: Cast, proposal: Proposal) -> bool:
-    """Whether the round was decided and written without this vote."""
+    """Return whether the round was decided and written without this vote."""
     return cast.ok and cast.came is None and proposal.decided is not None
 
 
-def _voted(cast: Cast, proposal: Proposal) -> str:
+def _describe_vote(cast: Cast, proposal: Proposal) -> str:
     decided = proposal.decided
-    word = "yes" if cast.vote is None or cast.vote.ok else f"no: {cast.vote.reason}"
-    disk = f" (its journal took {duration(cast.persist_us)})" if cast.persist_us is not None else ""
-    own = ", its leader," if cast.node == proposal.leader else ""
-    late = ", after the decision" if decided is not None and cast.came is not None and cast.node not in decided.votes else ""
-    needless = ", which was no longer needed" if _is_needless(cast, proposal) else ""
-    return f"node {cast.node}{own} voted {word}{disk}{late}{needless}"
+    answer = "yes" if cast.vote is None or cast.vote.ok else f"no: {cast.vote.reason}"
+    role = ", its leader," if cast.node == proposal.leader else ""
+    text = f"node {cast.node}{role} voted {answer}"
+    if cast.persist_us is not None:
+        text += f" (its journal took {duration(cast.persist_us)})"
+    if decided is not None and cast.came is not None and cast.node not in decided.votes:
+        text += ", after the decision"
+    if _is_needless(cast, proposal):
+        text += ", which was no longer needed"
+    return text
 
 
-def _between(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[ExplainedStep]:
-    """Elections, lost nodes and faults that may have delayed the round."""
+def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[ExplainedStep]:
+    """Yield the elections, lost nodes and faults that may have delayed the round."""
     if not steps:
         return
-    start, end = steps[0].t, max((step.t for step in steps if step.kind != "vote"), default=steps[0].t)
+    start = steps[0].t
+    end = max((step.t for step in steps if step.kind != "vote"), default=start)
     for event in recording.events:
         if start <= event.t <= end and not isinstance(event, AboutRound) and (text := past(event)) is not None:
             yield ExplainedStep(event.t, "happening", event.node, text)
@@ -229,20 +270,22 @@ def _between(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[E
 # --- what it waited for ---
 
 
-def _waits(message: Sent | None, trace: RoundTrace | None, hold: Held | None, turns: Sequence[Event]) -> Iterator[Wait]:
-    """The time between consecutive stages, each with a reason.
+def _list_waits(
+    message: Sent | None, trace: RoundTrace | None, hold: Held | None, disruptions: Sequence[Event]
+) -> Iterator[Wait]:
+    """Yield the time between consecutive stages, each with a reason.
 
-    `turns` are the elections and the stalled turns of the run.
+    `disruptions` are the elections and the stalled turns of the run.
     """
     winner = trace.winner if trace else None
     grants = trace.grants if trace else []
-    again = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
+    regrant_times = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
     stages: list[tuple[str, int | None]] = [
         ("sent", message.invoked if message else None),
         ("proposed", proposed_at(winner) if winner else None),
         ("decided", winner.decided.t if winner and winner.decided else None),
         ("granted", min((grant.t for grant in grants), default=None)),
-        ("anew", min(again, default=None)),
+        ("anew", min(regrant_times, default=None)),
         ("turn", hold.start if hold and hold.turn else None),
         ("wrote", hold.end if hold else None),
         ("acked", message.answered if message and message.outcome == "ok" else None),
@@ -253,36 +296,40 @@ def _waits(message: Sent | None, trace: RoundTrace | None, hold: Held | None, tu
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
         else:
-            text = _reason(name, trace, hold, [event for event in turns if start < event.t <= end])
+            text = _describe_wait(name, trace, hold, [event for event in disruptions if start < event.t <= end])
         yield Wait(name, max(0, end - start), text)
 
 
-def _reason(name: str, trace: RoundTrace | None, hold: Held | None, meanwhile: Sequence[Event]) -> str:
+def _describe_wait(stage: str, trace: RoundTrace | None, hold: Held | None, meanwhile: Sequence[Event]) -> str:
     elected = [event.node for event in meanwhile if isinstance(event, Leader)]
     stalled = [event.writer for event in meanwhile if isinstance(event, Timeout)]
-    over = f", during the election of node {elected[-1]}" if elected else ""
-    match name:
+    during_election = f", during the election of node {elected[-1]}" if elected else ""
+    match stage:
         case "proposed":
-            return f"to be put into a round{over}"
+            return f"to be put into a round{during_election}"
         case "decided":
-            return f"for the votes of a majority{_slowest(trace)}"
+            return f"for the votes of a majority{_describe_deciding_vote(trace)}"
         case "granted":
             stall = f", including a stalled turn of node {stalled[0]}" if stalled else ""
-            return f"for the rounds before it to be written{over}{stall}"
-        case "anew":
-            who = f"node {stalled[-1]}, whose turn stalled" if stalled else "a permission that was superseded"
-            return f"for {who}{over}"
+            return f"for the rounds before it to be written{during_election}{stall}"
+        case "anew":  # the turn was granted again
+            if stalled:
+                return f"for node {stalled[-1]}, whose turn stalled{during_election}"
+            return f"for a permission that was superseded{during_election}"
         case "turn":
-            return f"for the {f'{hold.turn} turns' if hold and hold.turn > 1 else 'turn'} before its own to be written"
+            turns = f"{hold.turn} turns" if hold and hold.turn > 1 else "turn"
+            return f"for the {turns} before its own to be written"
         case "wrote":
-            return f"for node {hold.writer} to receive the permission and write" if hold else "to be written"
+            if hold is None:
+                return "to be written"
+            return f"for node {hold.writer} to receive the permission and write"
         case "acked":
             return "for the acknowledgement to reach its client"
     return "for the leader to learn that it was written"
 
 
-def _slowest(trace: RoundTrace | None) -> str:
-    """The vote that completed the majority, and how long its journal took."""
+def _describe_deciding_vote(trace: RoundTrace | None) -> str:
+    """Describe the vote that completed the majority, and how long its journal took."""
     winner = trace.winner if trace else None
     if trace is None or winner is None or winner.decided is None:
         return ""
@@ -290,106 +337,131 @@ def _slowest(trace: RoundTrace | None) -> str:
     if not counted:
         return ""
     last = counted[-1]
-    disk = f", whose journal took {duration(last.persist_us)}" if last.persist_us is not None else ""
+    disk = ""
+    if last.persist_us is not None:
+        disk = f", whose journal took {duration(last.persist_us)}"
     return f" (the last came from node {last.node}{disk})"
 
 
 # --- sentences ---
 
 
-def _why_then(trace: RoundTrace, hold: Held | None, place: FileRound | None) -> Iterator[str]:
-    """Who proposed, decided and wrote the round."""
+def _describe_decision(trace: RoundTrace, hold: Held | None, file_round: FileRound | None) -> Iterator[str]:
+    """Yield sentences on who proposed, decided and wrote the round."""
     winner = trace.winner
     if winner is not None and winner.decided is not None:
         voters = sorted(winner.decided.votes)
-        who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}" if len(voters) > 1 else "its only node"
+        who = "its only node"
+        if len(voters) > 1:
+            who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}"
         proposed = f"Round {trace.round} was proposed by node {winner.leader} in term {winner.term}"
         yield f"{proposed} and decided by the votes of {who}, {duration(winner.decided.quorum_us)} later."
     if winner is None:
-        yield f"Round {trace.round} is not in the file. {_in_vain(trace)}"
+        yield f"Round {trace.round} is not in the file. {_describe_undecided(trace)}"
     elif others := replaced(trace):
         terms = ", ".join(str(proposal.term) for proposal in others)
         yield f"Another version of it, proposed in term {terms}, was never decided and got replaced."
     if hold is not None:
-        yield _who_wrote(trace, hold, place.block if place is not None else None)
+        yield _describe_writers(trace, hold, file_round.block if file_round is not None else None)
 
 
-def _in_vain(trace: RoundTrace) -> str:
-    """Why a round was never decided."""
-    (proposal, *_) = replaced(trace)
-    held = f" with {plural(proposal.ballot.count, 'message')}" if proposal.ballot is not None else ""
+def _describe_undecided(trace: RoundTrace) -> str:
+    """Explain why a round was never decided."""
+    proposal = replaced(trace)[0]
     return (
-        f"Node {proposal.leader} proposed it{held} in term {proposal.term}, but lost the lead before a majority had it. "
-        f"The next leader began its term in its place, and its messages had to wait for another round."
+        f"Node {proposal.leader} proposed it{_describe_contents(proposal)} in term {proposal.term}, but lost leadership before "
+        "a majority had it. The next leader replaced it with an empty round, and its messages had to wait for a later one."
     )
 
 
-def _longest(spent: Sequence[Wait]) -> Iterator[str]:
-    if spent:
-        longest = max(spent, key=lambda wait: wait.us)
-        share = f", out of {duration(sum(wait.us for wait in spent))} in total" if len(spent) > 1 else ""
+def _describe_longest_wait(waits: Sequence[Wait]) -> Iterator[str]:
+    if waits:
+        longest = max(waits, key=lambda wait: wait.us)
+        share = ""
+        if len(waits) > 1:
+            total = sum(wait.us for wait in waits)
+            share = f", out of {duration(total)} in total"
         yield f"It waited longest {longest.text}: {duration(longest.us)}{share}."
 
 
-def _who_wrote(trace: RoundTrace, hold: Held, block: Block | None) -> str:
-    """The writer of a block and where it got the permission from, or all writers of a round."""
+def _describe_writers(trace: RoundTrace, hold: Held, block: Block | None) -> str:
+    """Name the writer of a block and the node that gave it the permission. Without a block, name all writers."""
     attempt = hold.grant.attempt
-    again = f", granted again{f' {attempt} times' if attempt > 1 else ''}" if attempt else ""
+    again = ""
+    if attempt == 1:
+        again = ", granted again"
+    elif attempt > 1:
+        again = f", granted again {attempt} times"
     if block is None:
-        way = " then ".join(f"node {held.writer}" for held in holds(trace) if held.grant.attempt == attempt)
-        return f"It was written by {way}{again}."
+        writers = " then ".join(f"node {other.writer}" for other in holds(trace) if other.grant.attempt == attempt)
+        return f"It was written by {writers}{again}."
     instead = f" in place of node {block.node}" if block.node != hold.writer else ""
-    leader = ", the leader," if hold.giver == hold.writer else ""
-    gave = f"; node {hold.giver} passed it the permission" if not leader else ""
-    return f"Node {hold.writer}{leader} wrote it{instead} (turn {hold.turn}{again}){gave}."
+    wrote = f"wrote it{instead} (turn {hold.turn}{again})"
+    if hold.giver == hold.writer:
+        return f"Node {hold.writer}, the leader, {wrote}."
+    return f"Node {hold.writer} {wrote}; node {hold.giver} passed it the permission."
 
 
-_FATES = {"fail": "received a rejection", "unknown": "ended without an answer"}
+_OUTCOME_TEXTS = {"fail": "received a rejection", "unknown": "ended without an answer"}
 
 
-def _why_there(index: int | None, place: FileRound | None, message: Sent | None) -> Iterator[str]:
-    """Its position in the file and its neighbours."""
-    if place is None:
+def _describe_position(round_number: int | None, file_round: FileRound | None, message: Sent | None) -> Iterator[str]:
+    """Yield sentences on the position of the block or round in the file, and on the block's neighbors."""
+    if file_round is None:
         if message is not None and message.outcome != "ok":
-            yield f"Message {message.name} is not in the file: its client {_FATES.get(message.outcome, 'has no answer yet')}."
+            outcome = _OUTCOME_TEXTS.get(message.outcome, "has no answer yet")
+            yield f"Message {message.name} is not in the file: its client {outcome}."
         return
-    named = f"round {index}" if index is not None else f"the file's round {place.ordinal}"
-    lines = f"lines {place.first} to {place.last}" if place.last else f"from line {place.first}, not closed yet"
-    block, many = place.block, len(place.blocks)
+    name = f"round {round_number}"
+    if round_number is None:
+        name = f"the file's round {file_round.ordinal}"
+    if file_round.last:
+        lines = f"lines {file_round.first} to {file_round.last}"
+    else:
+        lines = f"from line {file_round.first}, not closed yet"
+    block = file_round.block
+    blocks = file_round.blocks
     if block is None:
-        has = f"{plural(many, 'block')} ({lines}, from byte {place.start:,})"
-        ends = f"Line {place.last} is the end of {named}, which" if place.is_separator else f"{named[0].upper()}{named[1:]}"
-        yield f"{ends} has {has}."
+        if file_round.is_separator:
+            subject = f"Line {file_round.last} is the end of {name}, which"
+        else:
+            subject = name[0].upper() + name[1:]
+        yield f"{subject} has {plural(len(blocks), 'block')} ({lines}, from byte {file_round.start:,})."
         return
-    at = place.blocks.index(block)
-    yield f"Lines {block.line} and {block.line + 1} are block {at + 1} of {many} in {named} ({lines})."
-    parts = [f"after {_named(place.blocks[at - 1], block)}"] if at else []
-    parts += [f"before {_named(place.blocks[at + 1], block)}"] if at + 1 < many else []
-    if parts:
-        yield f"Within a round, blocks are sorted by time, then node: this one comes {', and '.join(parts)}."
+    position = blocks.index(block)
+    yield f"Lines {block.line} and {block.line + 1} are block {position + 1} of {len(blocks)} in {name} ({lines})."
+    neighbors = []
+    if position > 0:
+        neighbors.append(f"after {_describe_neighbor(blocks[position - 1], block)}")
+    if position + 1 < len(blocks):
+        neighbors.append(f"before {_describe_neighbor(blocks[position + 1], block)}")
+    if neighbors:
+        yield f"Within a round, blocks are sorted by time, then node: this one comes {', and '.join(neighbors)}."
 
 
-def _named(other: Block, block: Block) -> str:
-    """Whose block it is, and how much earlier or later its time is."""
+def _describe_neighbor(other: Block, block: Block) -> str:
+    """Name the sender of `other`, and say how much earlier or later its time is than that of `block`."""
     if other.time == block.time:
         when = "the same"
     elif other.time.isdecimal() and block.time.isdecimal():
-        apart = int(other.time) - int(block.time)
-        when = f"{duration(abs(apart))} {'later' if apart > 0 else 'earlier'}"
+        difference = int(other.time) - int(block.time)
+        when = f"{duration(abs(difference))} {'later' if difference > 0 else 'earlier'}"
     else:
         when = other.time
     return f"that of client {other.session} at node {other.node}, whose time is {when}"
 
 
-def _missing(recording: Recording, trace: RoundTrace | None, message: Sent | None, place: FileRound | None) -> Iterator[str]:
+def _list_missing_evidence(
+    recording: Recording, trace: RoundTrace | None, message: Sent | None, file_round: FileRound | None
+) -> Iterator[str]:
     if not recording.events:
         yield "There are no vote logs, so ballots and turns are unknown: pass them with --votes or --run."
     elif trace is None:
         yield "The vote logs do not cover this round."
     elif trace.winner is not None and trace.winner.ballot is None:
         yield "This round's ballot is in no log: its leader was killed before logging it, or the logs start later."
-    if message is None and place is not None and place.block is not None:
-        client = place.block.session
+    if message is None and file_round is not None and file_round.block is not None:
+        client = file_round.block.session
         yield f"No history has a message of client {client} with this time and text: when it was sent is unknown."
     yield from recording.clock_notes
 
@@ -397,38 +469,46 @@ def _missing(recording: Recording, trace: RoundTrace | None, message: Sent | Non
 # --- JSON ---
 
 
-def _file_json(place: FileRound) -> dict[str, Any]:
-    blocks = {"blocks": len(place.blocks), "position": place.blocks.index(place.block) + 1 if place.block else None}
-    return {"first_line": place.first, "last_line": place.last} | pick(place, "start", "end") | blocks
-
-
-def _message_json(message: Sent, zero: int) -> dict[str, Any]:
+def _file_json(file_round: FileRound) -> dict[str, Any]:
+    position = file_round.blocks.index(file_round.block) + 1 if file_round.block else None
     return {
-        **pick(message, "session", "seq", "time", "text"),
-        "sent": [{"us": t - zero, "node": node} for t, node in message.tries],
-        "outcome": message.outcome or None,
-        "answered_us": None if message.answered is None else message.answered - zero,
+        "first_line": file_round.first,
+        "last_line": file_round.last,
+        "start": file_round.start,
+        "end": file_round.end,
+        "blocks": len(file_round.blocks),
+        "position": position,
     }
 
 
-def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, Any]:
-    def at(t: int | None) -> int | None:
-        return None if t is None else t - zero
+def _message_json(message: Sent, origin: int) -> dict[str, Any]:
+    return {
+        **pick(message, "session", "seq", "time", "text"),
+        "sent": [{"us": t - origin, "node": node} for t, node in message.tries],
+        "outcome": message.outcome or None,
+        "answered_us": None if message.answered is None else message.answered - origin,
+    }
 
-    ballot, decided = proposal.ballot, proposal.decided
+
+def _ballot_json(trace: RoundTrace, proposal: Proposal, origin: int) -> dict[str, Any]:
+    def relative(t: int | None) -> int | None:
+        return None if t is None else t - origin
+
+    ballot = proposal.ballot
+    decided = proposal.decided
     return {
         **pick(proposal, "term", "leader", "digest"),
-        "us": at(proposed_at(proposal)),
+        "us": relative(proposed_at(proposal)),
         "count": ballot.count if ballot else None,
         "decided": proposal is trace.winner and decided is not None,
-        "decided_us": at(decided.t) if decided else None,
+        "decided_us": relative(decided.t) if decided else None,
         "votes": [
             {
                 "node": cast.node,
                 "ok": cast.ok,
                 "reason": cast.vote.reason if cast.vote else "yes",
-                "left_us": at(cast.left),
-                "counted_us": at(cast.came),
+                "left_us": relative(cast.left),
+                "counted_us": relative(cast.came),
                 "persist_us": cast.persist_us,
             }
             for cast in casts(trace, proposal)
@@ -436,12 +516,14 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, zero: int) -> dict[str, 
     }
 
 
-def _held_json(held: Held, zero: int) -> dict[str, Any]:
+def _hold_json(hold: Held, origin: int) -> dict[str, Any]:
     return {
-        **pick(held, "turn", "upto", "writer"),
-        "from": held.giver,
-        "attempt": held.grant.attempt,
-        "start_us": held.start - zero,
-        "end_us": held.end - zero,
-        "sure": held.sure,
+        "turn": hold.turn,
+        "upto": hold.upto,
+        "writer": hold.writer,
+        "from": hold.giver,
+        "attempt": hold.grant.attempt,
+        "start_us": hold.start - origin,
+        "end_us": hold.end - origin,
+        "sure": hold.sure,
     }

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from collections.abc import Callable, Iterable
+from itertools import chain, islice
 
 from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.explain import Explanation, build_explanation
@@ -17,20 +17,24 @@ from votesync_cli.votes.rounds import RoundTrace
 Histories = Callable[[], Iterable[Iterable[bytes]]]  # returns the lines of each history; it may be called several times
 
 
-def explain_line(what: str, line: int, votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]) -> Explanation | None:
+def explain_line(
+    question: str, line: int, votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
+) -> Explanation | None:
     """Explain the block or the separator on a line; return None if there is neither."""
-    place = find_round(file, Wanted(line=line))
-    if place is None:
+    file_round = find_round(file, Wanted(line=line))
+    if file_round is None:
         return None
-    recording = votes.read_rounds(votes.find_rounds_near(place.start))
-    message = None if place.block is None else _find_message(recording, histories, place.block)
-    return build_explanation(what, recording, _find_trace(recording, place), place, message)
+    recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
+    message = None
+    if file_round.block is not None:
+        message = _find_message(recording, histories, file_round.block)
+    return build_explanation(question, recording, _find_trace(recording, file_round), file_round, message)
 
 
-def explain_round(what: str, number: int, votes: VoteLogIndex, file: Iterable[bytes]) -> Explanation:
+def explain_round(question: str, number: int, votes: VoteLogIndex, file: Iterable[bytes]) -> Explanation:
     """Explain the round with this number.
 
-    Raises: Inconclusive where the logs say nothing of it.
+    Raises: Inconclusive if the vote logs do not cover it.
     """
     recording = votes.read_rounds(range(number, number + 1))
     trace = recording.traces.get(number)
@@ -40,21 +44,26 @@ def explain_round(what: str, number: int, votes: VoteLogIndex, file: Iterable[by
             hint += " The empty round with which each leader begins its term is not logged."
         raise Inconclusive(f"The vote logs do not cover round {number}.", hint)
     ballot = trace.winner.ballot if trace.winner else None
-    place = find_round(file, Wanted(offset=ballot.offset)) if ballot is not None else None
-    return build_explanation(what, recording, trace, place, None)
+    file_round = None
+    if ballot is not None:
+        file_round = find_round(file, Wanted(offset=ballot.offset))
+    return build_explanation(question, recording, trace, file_round, None)
 
 
 def explain_message(
-    what: str, message: tuple[str, int], votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
+    question: str, message: tuple[str, int], votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
 ) -> Explanation:
     """Explain the message (session, number). Raises: Inconclusive if there is no trace of it."""
     session, seq = message
-    place = find_round(file, Wanted(message=message))
-    recording = votes.read_outline() if place is None else votes.read_rounds(votes.find_rounds_near(place.start))
+    file_round = find_round(file, Wanted(message=message))
+    if file_round is not None:
+        recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
+        _read_messages(recording, histories, {seq})
+        trace = _find_trace(recording, file_round)
+        return build_explanation(question, recording, trace, file_round, recording.sent.get(message))
+    recording = votes.read_outline()
     _read_messages(recording, histories, {seq})
     sent = recording.sent.get(message)
-    if place is not None:
-        return build_explanation(what, recording, _find_trace(recording, place), place, sent)
     if sent is None:
         raise Inconclusive(
             f"Message {seq} of client {session} is neither in the file nor in a history.",
@@ -62,28 +71,31 @@ def explain_message(
         )
     if sent.round is not None:
         recording.traces = votes.read_rounds(range(sent.round, sent.round + 1)).traces
-    return build_explanation(what, recording, recording.traces.get(sent.round or -1), None, sent)
+    return build_explanation(question, recording, recording.traces.get(sent.round or -1), None, sent)
 
 
 def describe_coverage(votes: VoteLogIndex) -> str:
     """Return a sentence on which rounds the vote logs have."""
-    return f"They cover rounds {votes.rounds[0]} to {votes.rounds[-1]}." if votes.rounds else "They contain no rounds."
+    if not votes.rounds:
+        return "They contain no rounds."
+    return f"They cover rounds {votes.rounds[0]} to {votes.rounds[-1]}."
 
 
-def _find_trace(recording: Recording, place: FileRound) -> RoundTrace | None:
-    """Return the round whose decided version begins where `place` does in the file."""
-    fitting = [
-        trace
-        for trace in recording.traces.values()
-        if trace.winner and (ballot := trace.winner.ballot) and ballot.offset == place.start and ballot.count
-    ]
-    return max(fitting, key=lambda trace: (bool(trace.written), trace.round), default=None)
+def _find_trace(recording: Recording, file_round: FileRound) -> RoundTrace | None:
+    """Return the trace of the round whose decided version has the same file offset as `file_round`."""
+    matching = []
+    for trace in recording.traces.values():
+        ballot = trace.winner.ballot if trace.winner else None
+        if ballot and ballot.offset == file_round.start and ballot.count:
+            matching.append(trace)
+    return max(matching, key=lambda trace: (bool(trace.written), trace.round), default=None)
 
 
 def _find_message(recording: Recording, histories: Histories, block: Block) -> Sent | None:
     """Return the message of a block: the one with its number if time and text agree, or else any of its session that does."""
     time = block.time.encode()
-    with_same_time = json_objects(line for history in histories() for line in history if time and time in line)
+    lines = chain.from_iterable(histories())
+    with_same_time = json_objects(line for line in lines if time and time in line)
     candidates = (
         event for event in with_same_time if event.get("session") == block.session and event.get("text") == block.text
     )
@@ -105,8 +117,10 @@ def _read_messages(recording: Recording, histories: Histories, numbers: set[int]
 
 
 def _list_sessions(histories: Histories) -> list[str]:
-    def first_sessions() -> Iterator[object]:
-        for history in histories():
-            yield from (event.get("session") for event in json_objects(islice(history, 10)))
-
-    return sorted({name for name in first_sessions() if isinstance(name, str)}, key=session_key)
+    """Return the sessions that are named in the first lines of the histories."""
+    sessions = set()
+    for history in histories():
+        for event in json_objects(islice(history, 10)):
+            if isinstance(event.get("session"), str):
+                sessions.add(event["session"])
+    return sorted(sessions, key=session_key)

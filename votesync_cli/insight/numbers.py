@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 from votesync_cli.votes.text import round_numbers
 
-PARTS = 100  # of a run's time, at most
-PER_DECADE = 8  # classes of a histogram between 1 ms and 10 ms
+PARTS = 100  # the maximum number of intervals of a time axis
+PER_DECADE = 8  # histogram buckets per factor of ten
 
 
 def quantile(ordered: Sequence[int], share: float) -> int | None:
-    """The quantile of sorted values by nearest rank, 0 < share <= 1; None if there are none."""
+    """Return the quantile of sorted values by nearest rank, for 0 < share <= 1. Return None if there are no values."""
     if not ordered:
         return None
     return ordered[max(0, math.ceil(share * len(ordered) - 1e-9) - 1)]
@@ -33,9 +33,13 @@ class Spread(NamedTuple):
     p99: int
     most: int
 
+    def to_json(self) -> dict[str, int]:
+        """Return the values under their released JSON keys."""
+        return {"many": self.many, "p50": self.p50, "p99": self.p99, "most": self.most}
+
 
 def spread(values: Iterable[int]) -> Spread | None:
-    """The distribution of values; None if there are none."""
+    """Return the distribution of values, or None if there are none."""
     ordered = sorted(values)
     if not ordered:
         return None
@@ -43,37 +47,37 @@ def spread(values: Iterable[int]) -> Spread | None:
 
 
 class Grid(NamedTuple):
-    """A time axis that is divided into `parts` of equal `width`."""
+    """A time axis that is divided into `parts` intervals of equal `width`."""
 
     start: int
     width: int
     parts: int
 
     def at(self, t: int) -> int:
-        """The part that a time belongs to; times outside belong to the first or last part."""
+        """Return the index of the interval that contains a time, or else of the nearest interval."""
         return min(max(0, (t - self.start) // self.width), self.parts - 1)
 
     def begin(self, part: int) -> int:
-        """The start of a part."""
+        """Return the start time of an interval."""
         return self.start + part * self.width
 
     def split(self, values: Iterable[tuple[int, int]]) -> list[list[int]]:
-        """The values of (time, value) that belong to each part."""
+        """Group (time, value) pairs by interval, and return the values of each interval."""
         parts: list[list[int]] = [[] for _ in range(self.parts)]
         for t, value in values:
             parts[self.at(t)].append(value)
         return parts
 
 
-def time_grid(start: int, end: int, most: int = PARTS) -> Grid:
-    """Divide the time from `start` to `end` into at most `most` parts of a round width."""
+def time_grid(start: int, end: int, limit: int = PARTS) -> Grid:
+    """Divide the time from `start` to `end` into at most `limit` intervals whose width is a round number."""
     span = max(1, end - start)
-    width = next(width for width in round_numbers() if span // width < most)
+    width = next(width for width in round_numbers() if span // width < limit)
     return Grid(start, width, span // width + 1)
 
 
 class Bucket(NamedTuple):
-    """The number of values from `least` to just under `below`."""
+    """The number of values from `lower` (inclusive) to `upper` (exclusive)."""
 
     least: int
     below: int
@@ -81,32 +85,33 @@ class Bucket(NamedTuple):
 
 
 def histogram(ordered: Sequence[int]) -> list[Bucket]:
-    """A logarithmic histogram of sorted values, with eight buckets per factor of ten and without gaps."""
+    """Return a logarithmic histogram of sorted values, with eight buckets per factor of ten and without gaps."""
     if not ordered:
         return []
     number = math.floor(PER_DECADE * math.log10(max(1, ordered[0])))
-    while _edge(number) > max(1, ordered[0]):
+    while _bucket_edge(number) > max(1, ordered[0]):
         number -= 1
-    edges = [_edge(number) if ordered[0] > 0 else 0]
+    edges = [_bucket_edge(number) if ordered[0] > 0 else 0]
     while edges[-1] <= ordered[-1]:
         number += 1
-        if _edge(number) > edges[-1]:
-            edges.append(_edge(number))
-    return [Bucket(a, b, bisect_left(ordered, b) - bisect_left(ordered, a)) for a, b in pairwise(edges)]
+        if _bucket_edge(number) > edges[-1]:
+            edges.append(_bucket_edge(number))
+    return [Bucket(lower, upper, bisect_left(ordered, upper) - bisect_left(ordered, lower)) for lower, upper in pairwise(edges)]
 
 
-def _edge(number: int) -> int:
+def _bucket_edge(number: int) -> int:
     return round(10 ** (number / PER_DECADE))
 
 
 def inversions(values: Iterable[int]) -> int:
-    """The number of pairs in descending order. Fast if the values are nearly sorted."""
-    runs = _ascending(list(values))
+    """Count the pairs in descending order, with a merge sort that is fast if the values are nearly sorted."""
+    runs = _split_ascending(list(values))
     pairs = 0
     while len(runs) > 1:
         merged = []
-        for place in range(0, len(runs) - 1, 2):
-            left, right = runs[place], runs[place + 1]
+        for index in range(0, len(runs) - 1, 2):
+            left = runs[index]
+            right = runs[index + 1]
             start = bisect_right(left, right[0])
             for value in right[: bisect_left(right, left[-1])]:
                 start = bisect_right(left, value, start)
@@ -116,13 +121,14 @@ def inversions(values: Iterable[int]) -> int:
     return pairs
 
 
-def _ascending(values: list[int]) -> list[list[int]]:
-    cuts = [place + 1 for place, falls in enumerate(map(lt, values[1:], values)) if falls]
-    return [values[a:b] for a, b in zip([0, *cuts], [*cuts, len(values)], strict=True) if a < b]
+def _split_ascending(values: list[int]) -> list[list[int]]:
+    """Split values into runs that do not descend."""
+    cuts = [index + 1 for index, is_descent in enumerate(map(lt, values[1:], values)) if is_descent]
+    return [values[start:end] for start, end in zip([0, *cuts], [*cuts, len(values)], strict=True) if start < end]
 
 
 def evenness(values: Sequence[float]) -> float | None:
-    """Jain's fairness index: 1 if all values are equal, 1/n if one has everything."""
+    """Return Jain's fairness index: 1 if all values are equal, 1/n if all but one are 0."""
     if not values:
         return None
     squares = sum(value * value for value in values)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import product
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import NodeStatus
@@ -16,13 +17,13 @@ from votesync_cli.votes.faults import FaultRule
 from votesync_cli.votes.rounds import Item, RoundView, VoteView
 
 WINDOW = 10.0  # seconds over which rates are measured
-SECONDS = 60  # of the latency's history
+SECONDS = 60  # the length of the latency history
 MISSED_OF = 200  # rounds in which missing votes are counted
-EVENTS = 50  # happenings that are kept
-ROUNDS = 20  # rounds that are kept unless more are wanted
+EVENTS = 50  # cluster events that are kept
+ROUNDS = 20  # rounds that are kept by default
 
 
-class _Ended(NamedTuple):
+class _FinishedRound(NamedTuple):
     ts: float
     rounds: int
     messages: int
@@ -30,10 +31,10 @@ class _Ended(NamedTuple):
 
 
 class Meter:
-    """Keeps statistics on a stream of rounds, and its latest items: `rounds` of the rounds."""
+    """Keeps statistics on a stream of rounds, the latest cluster events, and the latest `rounds` rounds."""
 
     def __init__(self, rounds: int = ROUNDS) -> None:
-        self._ended: deque[_Ended] = deque(maxlen=100_000)
+        self._finished: deque[_FinishedRound] = deque(maxlen=100_000)
         self._missed: deque[list[tuple[int, int]]] = deque(maxlen=MISSED_OF)  # (leader, node without which it decided)
         self.votes: dict[int, VoteView] = {}
         self.happenings: deque[Happening] = deque(maxlen=EVENTS)
@@ -46,32 +47,33 @@ class Meter:
                 if not item.is_minor:
                     self.happenings.append(item)
             elif item.state != "replaced":
-                self._ended.append(_Ended(item.ts, every, every * (item.count or 0), item.quorum_us))
+                self._finished.append(_FinishedRound(item.ts, every, every * (item.count or 0), item.quorum_us))
                 self.votes.update(item.votes)
                 self.rounds.append(item)
                 if item.leader is not None:
                     missing = [node for node, vote in item.votes.items() if vote.kind in ("no", "silent")]
                     self._missed.append([(item.leader, node) for node in missing])
 
-    def recent(self, now: float) -> list[_Ended]:
-        """The rounds of the last `WINDOW` seconds; `now` is in Unix seconds."""
-        return [ended for ended in self._ended if now - WINDOW <= ended.ts <= now]
+    def recent(self, now: float) -> list[_FinishedRound]:
+        """Return the rounds of the last `RATE_WINDOW` seconds. `now` is in Unix seconds."""
+        return [finished for finished in self._finished if now - WINDOW <= finished.ts <= now]
 
     def history(self, now: float) -> tuple[int, ...]:
-        """The maximum latency in each of the last `SECONDS` seconds, or 0."""
-        greatest: Counter[int] = Counter()
-        for ended in self._ended:
-            greatest[int(ended.ts)] = max(greatest[int(ended.ts)], ended.quorum_us or 0)
-        return tuple(greatest[second] for second in range(int(now) - SECONDS + 1, int(now) + 1))
+        """Return the maximum latency in each of the last `HISTORY_SECONDS` seconds, or 0 for a second without rounds."""
+        maximum: Counter[int] = Counter()
+        for finished in self._finished:
+            second = int(finished.ts)
+            maximum[second] = max(maximum[second], finished.quorum_us or 0)
+        return tuple(maximum[second] for second in range(int(now) - SECONDS + 1, int(now) + 1))
 
     def missed(self) -> Mapping[tuple[int, int], int]:
-        """(leader, node) -> how many of the last `MISSED_OF` rounds the leader decided without a vote from the node."""
+        """Count for each (leader, node) the recent rounds that the leader decided without a vote from the node."""
         return Counter(pair for missed in self._missed for pair in missed)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeLine:
-    """One node. None means unknown.
+    """The state of one node. None means unknown.
 
     `last` is its last round, `lag` how many it is behind the leader, `written` the size of the file as far as it knows;
     `links` tells whether each peer is connected.
@@ -93,10 +95,15 @@ class NodeLine:
     links: Mapping[int, bool]
 
     def to_json(self) -> dict[str, Any]:
-        """The node without its links, which the board has, and without `written`, of which it has the greatest."""
-        vote = None if self.vote is None else {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
-        own = pick(self, "node", "service", "state", "role", "term", "leader")
-        return own | {"vote": vote} | pick(self, "queue", "lag", "last", "healthy", "why")
+        """Return the node as JSON. `links` and `written` are omitted, because the snapshot has them for the whole cluster."""
+        vote = None
+        if self.vote is not None:
+            vote = {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
+        return {
+            **pick(self, "node", "service", "state", "role", "term", "leader"),
+            "vote": vote,
+            **pick(self, "queue", "lag", "last", "healthy", "why"),
+        }
 
 
 class CurrentTurn(NamedTuple):
@@ -112,7 +119,7 @@ class CurrentTurn(NamedTuple):
 class Board:
     """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
 
-    `quiet` says why no client sends anything, if none does.
+    `idle_reason` says why no client sends anything, if none does.
     """
 
     project: str
@@ -143,8 +150,11 @@ class Board:
     @property
     def cut(self) -> frozenset[tuple[int, int]]:
         """The (from, to) links that a fault has cut: connected, but nothing gets through."""
-        cuts = [rule for _, rule in self.faults if rule.kind == "cut"]
-        return frozenset((one, other) for cut in cuts for one in cut.sources for other in cut.targets)
+        links: set[tuple[int, int]] = set()
+        for _, rule in self.faults:
+            if rule.kind == "cut":
+                links.update(product(rule.sources, rule.targets))
+        return frozenset(links)
 
     @property
     def healthy(self) -> int:
@@ -157,7 +167,7 @@ class Board:
         return 0 if 2 * self.healthy > len(self.nodes) else 1
 
     def turn_json(self) -> dict[str, Any]:
-        """The current writer, the next ones, and the last round."""
+        """Return the current writer, the next writers and the last written round as JSON."""
         last = self.last_written
         return {
             "holder": self.turn._asdict() if self.turn else None,
@@ -166,46 +176,59 @@ class Board:
         }
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object."""
-        quorum = self.quorum[1:] if self.quorum else (None, None, None)
+        """Yield the snapshot as one JSON object."""
+        quorum: dict[str, int | None] = {"p50": None, "p99": None, "max": None}
+        if self.quorum:
+            quorum = {"p50": self.quorum.p50, "p99": self.quorum.p99, "max": self.quorum.most}
         yield {
             **pick(self, "project", "ts", "term", "leader", "round", "written", "healthy"),
             **self.turn_json(),
             "rounds_s": round(self.rounds_s, 2),
             "messages_s": round(self.messages_s, 2),
-            "quorum_us": dict(zip(("p50", "p99", "max"), quorum, strict=True)),
+            "quorum_us": quorum,
             "history_us": list(self.history),
             "nodes": [node.to_json() for node in self.nodes],
-            "links": {str(n.node): {str(peer): up for peer, up in sorted(n.links.items())} for n in self.nodes},
-            "missed": [{"leader": of, "node": node, "rounds": many} for (of, node), many in sorted(self.missed.items())],
+            "links": {str(node.node): {str(peer): up for peer, up in sorted(node.links.items())} for node in self.nodes},
+            "missed": [
+                {"leader": leader, "node": node, "rounds": count} for (leader, node), count in sorted(self.missed.items())
+            ],
             "faults": [{"node": node, **rule.to_json()} for node, rule in self.faults],
-            "events": [happening.to_json() for happening in self.happenings],
+            "events": [event.to_json() for event in self.happenings],
         }
 
 
-def who_writes(board: Board) -> Answer:
-    """The writer, its successors or predecessors, and the waiting messages. The exit code is 1 if there is no leader."""
-    last, waiting = board.last_written, " then ".join(map(str, board.waiting))
-    lines = [_writer(board)]
-    if board.turn is not None:
-        lines.append(f"Waiting for their turns, in order: {waiting}." if waiting else "It is the last turn of this round.")
+def who_writes(snapshot: Board) -> Answer:
+    """Build the output of `who`: the current writer, the next or last writers, and the number of waiting messages.
+
+    The exit code is 1 if there is no leader.
+    """
+    last = snapshot.last_written
+    lines = [_describe_writer(snapshot)]
+    if snapshot.turn is not None and snapshot.waiting:
+        lines.append(f"Waiting for their turns, in order: {' then '.join(map(str, snapshot.waiting))}.")
+    elif snapshot.turn is not None:
+        lines.append("It is the last turn of this round.")
     elif last is not None:
         lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
-    queues = {str(node.node): node.queue for node in board.nodes if node.queue is not None}
-    queued = ", ".join(f"{many:,} at node {node}" for node, many in queues.items() if many)
-    lines.append(f"Messages not written yet: {queued}." if queued else "No messages are waiting.")
-    row = pick(board, "project", "term", "leader") | board.turn_json() | {"queues": queues}
-    return Answer(lines, [row], 0 if board.leader is not None else 1)
+    queues = {str(node.node): node.queue for node in snapshot.nodes if node.queue is not None}
+    queued = ", ".join(f"{count:,} at node {node}" for node, count in queues.items() if count)
+    if queued:
+        lines.append(f"Messages not written yet: {queued}.")
+    else:
+        lines.append("No messages are waiting.")
+    row = pick(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
+    return Answer(lines, [row], 0 if snapshot.leader is not None else 1)
 
 
-def _writer(board: Board) -> str:
-    turn, leads = board.turn, f"(node {board.leader} leads term {board.term})"
-    if board.leader is None:
+def _describe_writer(snapshot: Board) -> str:
+    turn = snapshot.turn
+    leads = f"(node {snapshot.leader} leads term {snapshot.term})"
+    if snapshot.leader is None:
         return "No node may write: no reachable node leads a majority."
     if turn is None:
         return f"No node is writing: everything that was decided is in the file {leads}."
-    many = f" {turn.attempt} times" if turn.attempt > 1 else ""
-    again = f", granted again{many}" if turn.attempt else ""
+    times = f" {turn.attempt} times" if turn.attempt > 1 else ""
+    again = f", granted again{times}" if turn.attempt else ""
     return f"Node {turn.writer} may write: turn {turn.turn} of round {turn.round}{again} {leads}."
 
 
@@ -214,8 +237,13 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
     statuses = [(node.node, node.status) for node in nodes if node.status]
     # The leader is the node in the highest term that claims to lead a majority.
     leading = [(node, status) for node, status in statuses if status.get("role") == "leader" and status.get("healthy")]
-    leader, status = max(leading, key=lambda one: one[1].get("term", 0), default=(None, {}))
-    holder, recent = status.get("holder"), meter.recent(now)
+    leader, status = max(leading, key=lambda pair: pair[1].get("term", 0), default=(None, {}))
+    turn = None
+    waiting: tuple[int, ...] = ()
+    if holder := status.get("holder"):
+        turn = CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0))
+        waiting = tuple(status.get("waiting", ()))
+    recent = meter.recent(now)
     return Board(
         project=project,
         ts=now,
@@ -223,12 +251,12 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
         leader=leader,
         written=max((answer["written"] for _, answer in statuses if "written" in answer), default=None),
         round=max((answer["decided"] for _, answer in statuses if "decided" in answer), default=None),
-        turn=CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0)) if holder else None,
-        waiting=tuple(status.get("waiting", ())) if holder else (),
-        nodes=tuple(_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
-        rounds_s=sum(ended.rounds for ended in recent) / WINDOW,
-        messages_s=sum(ended.messages for ended in recent) / WINDOW,
-        quorum=spread(ended.quorum_us for ended in recent if ended.quorum_us is not None),
+        turn=turn,
+        waiting=waiting,
+        nodes=tuple(_build_node_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
+        rounds_s=sum(finished.rounds for finished in recent) / WINDOW,
+        messages_s=sum(finished.messages for finished in recent) / WINDOW,
+        quorum=spread(finished.quorum_us for finished in recent if finished.quorum_us is not None),
         history=meter.history(now),
         missed=meter.missed(),
         faults=tuple((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults),
@@ -238,8 +266,8 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
     )
 
 
-def _line(node: NodeStatus, link: Mapping[str, Any], meter: Meter) -> NodeLine:
-    """`link` is the leader's status of its link to this node."""
+def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: Meter) -> NodeLine:
+    """Build the state of a node. `link` is the leader's status of its link to this node."""
     status: Mapping[str, Any] = node.status or {}
     lag = link.get("lag") if link.get("match") != 0 else None  # unknown until the node has answered the leader
     return NodeLine(

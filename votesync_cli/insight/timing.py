@@ -6,7 +6,7 @@ Three times are not logged directly:
   before the decision the ballot was sent (`quorum_us`). The earlier of the two is used.
 - *When a vote reached the leader*: the start of the ballot plus the time in `decided` or `written` (`late`).
 - *When a turn was written*: a writer logs its turns of a round in one line after the last of them. The others are spread evenly
-  between the known times around them, and are not `sure`.
+  between the known times around them, and are not `is_exact`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LATE = 20_000  # microseconds by which an event may be logged late
 
 
 class Spell(NamedTuple):
-    """The time from the ballot of a round to its end; `many` is the number of messages."""
+    """The time from the ballot of a round to its end."""
 
     round: int
     start: int
@@ -35,7 +35,7 @@ class Spell(NamedTuple):
 
 
 class Cast(NamedTuple):
-    """The vote of a node: when it `left` the node and when it `came` to the leader, if known, and the event in its log."""
+    """A node's vote: when it was sent and when the leader counted it, if known, and the event in the node's log."""
 
     node: int
     left: int | None
@@ -44,24 +44,26 @@ class Cast(NamedTuple):
 
     @property
     def t(self) -> int | None:
-        """When it is told."""
+        """The time at which the vote is shown: when it was counted, or else when it was sent."""
         return self.came if self.came is not None else self.left
 
     @property
     def ok(self) -> bool:
-        """Whether it is a yes. The leader only logs those."""
+        """Whether the vote is a yes. A vote that only the leader logged is always a yes."""
         return self.vote is None or self.vote.ok
 
     @property
     def persist_us(self) -> int | None:
-        """How long the journal took."""
-        return self.vote.persist_us if self.vote is not None and self.vote.ok else None
+        """The microseconds that the write to the journal took."""
+        if self.vote is None or not self.vote.ok:
+            return None
+        return self.vote.persist_us
 
 
 class Held(NamedTuple):
-    """The time in which a node held the permission to write the turns `turn` to `upto` of a round.
+    """The time in which a node held the permission to write the turns `turn` to `last_turn` of a round.
 
-    `giver` is the leader or the previous writer. It ends when the turns are written (`done`) or the `grant` is superseded.
+    `grantor` is the leader or the previous writer. A hold ends with its `write_event`, or when the `grant` is superseded.
     """
 
     turn: int
@@ -80,8 +82,10 @@ class Held(NamedTuple):
 
     @property
     def stale(self) -> Turn | None:
-        """Set if it wrote with a superseded permission, which is harmless: the same bytes at the same place."""
-        return self.done if self.done is not None and self.done.t > self.end + LATE else None
+        """The write event if the permission had been superseded by then. That is harmless: same bytes, same offset."""
+        if self.done is not None and self.done.t > self.end + LATE:
+            return self.done
+        return None
 
 
 def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
@@ -95,12 +99,12 @@ def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
 
 
 def turns_text(turn: int, upto: int) -> str:
-    """`turn 3`, `turns 3 to 5`."""
+    """Return `turn 3` or `turns 3 to 5`."""
     return f"turn {turn}" if turn == upto else f"turns {turn} to {upto}"
 
 
 def proposed_at(proposal: Proposal) -> int | None:
-    """When the leader proposed it."""
+    """Return when the leader made the proposal, or None if that is unknown."""
     times = [proposal.ballot.t] if proposal.ballot else []
     if proposal.decided is not None:
         times.append(proposal.decided.t - proposal.decided.quorum_us)
@@ -108,7 +112,7 @@ def proposed_at(proposal: Proposal) -> int | None:
 
 
 def spell_of(trace: RoundTrace) -> Spell | None:
-    """The time of a round; None if its start is unknown."""
+    """Return the time span of a round, or None if its start is unknown."""
     winner = trace.winner
     if winner is None:
         return None
@@ -117,37 +121,46 @@ def spell_of(trace: RoundTrace) -> Spell | None:
         start = min((vote.t for vote in trace.votes if vote.ok), default=None)
     if start is None:
         return None
-    end = trace.written[0].t if trace.written else winner.decided.t if winner.decided else start
+    if trace.written:
+        end = trace.written[0].t
+    elif winner.decided:
+        end = winner.decided.t
+    else:
+        end = start
     count = winner.ballot.count if winner.ballot else None
     return Spell(trace.round, start, max(start, end), trace.state, winner.leader, count)
 
 
 def replaced(trace: RoundTrace) -> list[Proposal]:
-    """The proposals that were not decided."""
-    return sorted((p for p in trace.proposals.values() if p is not trace.winner), key=lambda p: p.term)
+    """Return the proposals that were not decided, in the order of their terms."""
+    undecided = [proposal for proposal in trace.proposals.values() if proposal is not trace.winner]
+    return sorted(undecided, key=lambda proposal: proposal.term)
 
 
 def casts(trace: RoundTrace, proposal: Proposal) -> list[Cast]:
-    """The votes on a proposal, including the leader's own, in the order in which they were counted.
+    """Return the votes on a proposal, including the leader's own, in the order in which they were counted.
 
     A vote on several rounds counts for the decided proposal of each.
     """
-    named = [v for v in trace.votes if v.ok and v.round == trace.round and v.digest == proposal.digest]
-    ranged = [v for v in trace.votes if v.ok and v.round > trace.round and proposal is trace.winner]
-    own = {vote.node: vote for vote in reversed([*named, *ranged])}
-    came = _counted(trace, proposal)
+    direct = [vote for vote in trace.votes if vote.ok and vote.round == trace.round and vote.digest == proposal.digest]
+    ranged = [vote for vote in trace.votes if vote.ok and vote.round > trace.round and proposal is trace.winner]
+    first_votes = {vote.node: vote for vote in reversed([*direct, *ranged])}
+    counted_times = _find_counted_times(trace, proposal)
     votes = []
-    for node in {*own, *came}:
-        vote, at = own.get(node), came.get(node)
-        left = vote.t if vote else None
-        votes.append(Cast(node, min(left, at) if left is not None and at else left, at, vote))
+    for node in {*first_votes, *counted_times}:
+        logged = first_votes.get(node)
+        counted_at = counted_times.get(node)
+        sent_at = logged.t if logged else None
+        if sent_at is not None and counted_at:
+            sent_at = min(sent_at, counted_at)  # a vote may be logged after it has arrived
+        votes.append(Cast(node, sent_at, counted_at, logged))
     against = (vote for vote in trace.votes if not vote.ok and vote.term == proposal.term)
     votes += [Cast(vote.node, vote.t, None, vote) for vote in against]
     return sorted(votes, key=lambda cast: (cast.came or cast.left or 0, cast.node))
 
 
-def _counted(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
-    """When the leader counted the vote of each node."""
+def _find_counted_times(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
+    """Return when the leader counted the vote of each node."""
     decided = proposal.decided
     if decided is None:
         return {}
@@ -163,52 +176,74 @@ def _counted(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
 
 
 def holds(trace: RoundTrace) -> list[Held]:
-    """Who held the permission when, grant by grant."""
-    return [held for grant in trace.grants for held in holds_under(trace, grant)]
+    """Return who held the permission to write and when, for all grants of a round."""
+    return [hold for grant in trace.grants for hold in holds_under(trace, grant)]
 
 
 def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
-    """The holds under one grant. Unknown ends are interpolated.
+    """Return the holds that follow from one grant. Unknown end times are interpolated.
 
     If the turns were granted again, the first writer that had not finished held the permission until then.
     """
-    runs = _runs(trace, grant)
-    over, anew = _end_of(trace, grant)
-    at, giver = grant.t, grant.node
+    untimed = _list_untimed_holds(trace, grant)
+    grant_end, was_superseded = _find_grant_end(trace, grant)
+    start = grant.t
+    grantor = grant.node
     chain: list[Held] = []
-    for number, run in enumerate(runs):
-        later = next(((n, r.done.t) for n, r in enumerate(runs[number:], number) if r.done is not None), None)
-        stalled = anew and over is not None and (later is None or later[1] > over + LATE)
-        if run.done is not None and not stalled:
-            end = run.done.t if over is None else min(run.done.t, over)
-        elif over is not None and (stalled or later is None):
-            end = at + (over - at) // (1 if stalled else len(runs) - number)
-        elif later is not None:
-            end = at + (later[1] - at) // (later[0] - number + 1)
+    for index, hold in enumerate(untimed):
+        next_write = _find_next_write(untimed[index:])
+        is_stalled = was_superseded and grant_end is not None and (next_write is None or next_write.t > grant_end + LATE)
+        if hold.done is not None and not is_stalled:
+            end = hold.done.t if grant_end is None else min(hold.done.t, grant_end)
+        elif grant_end is not None and is_stalled:
+            end = grant_end
+        elif grant_end is not None and next_write is None:
+            end = start + (grant_end - start) // (len(untimed) - index)
+        elif next_write is not None:
+            end = start + (next_write.t - start) // next_write.hold_count
         else:
             break  # not known to be written
-        end = max(at, end)
-        chain.append(run._replace(giver=giver, start=at, end=end))
-        if stalled:
+        end = max(start, end)
+        chain.append(Held(hold.turn, hold.upto, hold.writer, grantor, start, end, grant, hold.done))
+        if is_stalled:
             break
-        at, giver = end, run.writer
+        start = end
+        grantor = hold.writer
     return chain
 
 
-def _runs(trace: RoundTrace, grant: Grant) -> list[Held]:
-    """The consecutive turns of each writer, and the event that reports them as written, before their times are known."""
-    lines = (line for line in trace.turns if line.term == grant.term and line.attempt == grant.attempt and line.turns)
-    done = {(max(line.numbers), line.node): line for line in lines}
-    runs = []
+class _NextWrite(NamedTuple):
+    """The time of the next logged write, and the number of holds up to and including its own."""
+
+    t: int
+    hold_count: int
+
+
+def _find_next_write(remaining: Iterable[Held]) -> _NextWrite | None:
+    for count, hold in enumerate(remaining, 1):
+        if hold.done is not None:
+            return _NextWrite(hold.done.t, count)
+    return None
+
+
+def _list_untimed_holds(trace: RoundTrace, grant: Grant) -> list[Held]:
+    """Return a hold without times for the consecutive turns of each writer, with the event that reports them as written."""
+    events = (event for event in trace.turns if event.term == grant.term and event.attempt == grant.attempt and event.turns)
+    writes = {(max(event.numbers), event.node): event for event in events}
+    untimed = []
     for writer, group in groupby(enumerate(grant.writers, grant.turn), key=lambda item: item[1]):
         numbers = [number for number, _ in group]
-        first, last = numbers[0], numbers[-1]
-        runs.append(Held(first, last, writer, grant.node, 0, 0, grant, done.get((last, writer), done.get((first, writer)))))
-    return runs
+        first = numbers[0]
+        last = numbers[-1]
+        write = writes.get((last, writer), writes.get((first, writer)))
+        untimed.append(Held(first, last, writer, grant.node, 0, 0, grant, write))
+    return untimed
 
 
-def _end_of(trace: RoundTrace, grant: Grant) -> tuple[int | None, bool]:
-    """When the grant ended, and whether another grant superseded it."""
+def _find_grant_end(trace: RoundTrace, grant: Grant) -> tuple[int | None, bool]:
+    """Return when the grant ended, and whether another grant superseded it."""
     ends = [(report.t, False) for report in trace.written if report.term == grant.term and report.t >= grant.t]
-    ends += [(g.t, True) for g in trace.grants if g.t > grant.t and (g.term, g.attempt) != (grant.term, grant.attempt)]
+    for other in trace.grants:
+        if other.t > grant.t and (other.term, other.attempt) != (grant.term, grant.attempt):
+            ends.append((other.t, True))
     return min(ends, default=(None, False))

@@ -1,1 +1,1 @@
-"""`votesync live`: a cluster, or a recorded run, as a page to watch and to click on."""
+"""`votesync live`: serves an interactive page for a running cluster or a recorded run."""

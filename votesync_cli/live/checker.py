@@ -1,4 +1,4 @@
-"""Runs `votesync verify` for the page whenever the file has changed, and says so when the verdict is out of date."""
+"""Runs `votesync verify` for the page whenever the file has changed, and reports when the verdict is out of date."""
 
 from __future__ import annotations
 
@@ -15,53 +15,54 @@ from votesync_cli.jsonlines import json_objects
 from votesync_cli.live.hub import Hub
 from votesync_cli.live.watch import ClusterWatcher, read_file_stamp
 
-PAUSE_FACTOR = 15  # the next check waits this many times the processor time of the last one,
-MIN_PAUSE = 3.0  # and at least so many seconds
-OUTDATED_AFTER = 20.0  # seconds for which a verdict stands although the file has changed
+PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
+MIN_PAUSE = 3.0  # seconds
+OUTDATED_AFTER = 20.0  # seconds for which a verdict is still shown although the file has changed
 
 RunVerify = Callable[[], subprocess.CompletedProcess[str]]
 
 
 class FileChecker(threading.Thread):
-    """Publishes the `proof` and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
+    """Publishes the verdict (the event `proof`) and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
 
     def __init__(self, run_verify: RunVerify, watcher: ClusterWatcher, hub: Hub) -> None:
         super().__init__(name="checker", daemon=True)
         self._run_verify = run_verify
         self._watcher = watcher
         self._hub = hub
-        self._proof: dict[str, Any] | None = None
+        self._verdict: dict[str, Any] | None = None
         self._checked_at = ""
         self._reason = ""  # why the verdict is out of date, as published
 
     def run(self) -> None:
-        """Check until the watcher stops. A check reads the whole run, which would slow a busy cluster down, so it waits."""
-        checked = (0, 0)
+        """Check until the watcher stops. A busy cluster is not checked, because reading the whole run would slow it down."""
+        checked_stamp = (0, 0)
         next_check = 0.0
         unchanged_at = time.monotonic()
         while not self._watcher.stopped.wait(0.5):
             now = time.monotonic()
             stamp = read_file_stamp(self._watcher.project.output)
-            if stamp == checked or not (stamp[0] or checked[0]) or not self._watcher.filter.is_measured:
+            is_empty = stamp[0] == 0 and checked_stamp[0] == 0
+            if stamp == checked_stamp or is_empty or not self._watcher.filter.is_measured:
                 unchanged_at = now
             elif self._watcher.filter.every > 1:
                 self._publish_outdated("Not checked while the cluster is busy.")
             elif now >= next_check:
-                checked = stamp
-                effort = _measure_effort()
+                checked_stamp = stamp
+                cpu_before = _read_child_cpu_time()
                 self.check()
                 unchanged_at = time.monotonic()
-                next_check = unchanged_at + max(MIN_PAUSE, PAUSE_FACTOR * (_measure_effort() - effort))
+                next_check = unchanged_at + max(MIN_PAUSE, PAUSE_FACTOR * (_read_child_cpu_time() - cpu_before))
             elif now - unchanged_at > OUTDATED_AFTER:
                 self._publish_outdated("The file has changed since the last check.")
 
     def check(self) -> None:
         """Run one check, and publish its verdict or why there is none."""
-        slow = threading.Timer(OUTDATED_AFTER, self._publish_outdated, ["The file is being checked."])
-        slow.daemon = True
-        slow.start()
+        timer = threading.Timer(OUTDATED_AFTER, self._publish_outdated, ["The file is being checked."])
+        timer.daemon = True
+        timer.start()
         try:
-            done = self._run_verify()
+            result = self._run_verify()
         except subprocess.TimeoutExpired as error:
             self._publish_outdated(f"Not checked: that took more than {error.timeout:g} seconds. Run `votesync verify`.")
             return
@@ -69,22 +70,22 @@ class FileChecker(threading.Thread):
             self._publish_outdated(f"Not checked: {error.strerror}.")
             return
         finally:
-            slow.cancel()
-        rows = list(json_objects(done.stdout.splitlines()))
+            timer.cancel()
+        rows = list(json_objects(result.stdout.splitlines()))
         verdict = proof(rows)
         if verdict is None:
-            reason = done.stderr.strip().partition("\n")[0] or f"verify ended with exit code {done.returncode}."
+            reason = result.stderr.strip().partition("\n")[0] or f"verify ended with exit code {result.returncode}."
             self._publish_outdated(f"Not checked: {reason}")
             return
-        self._proof = verdict
+        self._verdict = verdict
         self._checked_at = time.strftime("%H:%M:%S")
         self._reason = ""
         self._hub.publish("violations", self._locate_violations(rows))
         self._hub.publish("proof", verdict)
 
     def _publish_outdated(self, reason: str) -> None:
-        """Replace the verdict by a reason. A broken rule stays, since waiting does not repair it."""
-        last = self._proof
+        """Replace the verdict by the reason why it is out of date. A failed verdict stays, since it cannot become a pass."""
+        last = self._verdict
         if reason == self._reason or (last is not None and last["verdict"] == "FAIL"):
             return
         self._reason = reason
@@ -94,20 +95,22 @@ class FileChecker(threading.Thread):
 
     def _locate_violations(self, rows: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
         """Return each broken rule at the round that its counterexample names, or else at the present."""
-        chronicle = self._watcher.chronicle
+        feed = self._watcher.chronicle
         violations = []
         for row in rows:
             if row.get("status") != "FAIL":
                 continue
             example = row.get("counterexample") or {}
-            named = [vote["round"] for vote in example.get("votes") or () if isinstance(vote.get("round"), int)]
-            rounds = (candidate[:3] for candidate in list(chronicle.rows) if candidate[0] in named)
-            number, start, took = next(rounds, [None, chronicle.end, 0])
-            violations.append([row["rule"], start, took, number, example.get("what") or row["detail"]])
+            named_rounds = [vote["round"] for vote in example.get("votes") or () if isinstance(vote.get("round"), int)]
+            rounds = (candidate[:3] for candidate in list(feed.rows) if candidate[0] in named_rounds)
+            number, start, duration = next(rounds, [None, feed.end, 0])
+            violations.append([row["rule"], start, duration, number, example.get("what") or row["detail"]])
         return violations
 
 
-def _measure_effort() -> float:
-    """Return the processor seconds of this process's children, which a busy machine does not add to. Windows counts none."""
+def _read_child_cpu_time() -> float:
+    """Return the processor seconds of this process's children, which do not depend on the load of the machine."""
+    if not platform.IS_POSIX:
+        return time.monotonic()  # Windows does not report them
     times = os.times()
-    return times.children_user + times.children_system if platform.IS_POSIX else time.monotonic()
+    return times.children_user + times.children_system

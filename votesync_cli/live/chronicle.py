@@ -1,4 +1,4 @@
-"""Turns the events of a running cluster into what its page shows: rounds, states, and the moments between. Pure."""
+"""Turns the events of a running cluster into the data of its page: rounds, states, and the moments between rounds. Pure."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from votesync_cli.votes.events import AboutRound, Election, Event, Happening, Me
 from votesync_cli.votes.recording import Deed, Recording, from_events, onto_axis, pauses
 from votesync_cli.votes.rounds import RoundTrace
 
-SETTLED = 0.3  # seconds after an event in which earlier ones of other nodes, and late votes, may still be read
+SETTLED = 0.3  # seconds after an event in which earlier events of other nodes, and late votes, may still be read
 GIVEN_UP = 5.0  # seconds after which a decided round is shown although it is not written
-MAX_ROUNDS = 3000  # rows that a new viewer gets; above it, every second one of the older half goes
-MAX_EVENTS = 5000  # between the rounds
+MAX_ROUNDS = 3000  # rows that a new viewer gets; above this, every second row of the older half is dropped
+MAX_EVENTS = 5000  # events between the rounds that are kept
 MAX_PROGRESS = 60_000  # points in the history of the state
 MAX_MOMENTS = 2000
 _EVENTS_FOR_ROUNDS = 100  # the latest events between the rounds, which may tell how an open round ended
@@ -43,9 +43,9 @@ class Update(NamedTuple):
 
 
 class Chronicle:
-    """The run so far. `now` is in seconds of any one clock; the times of the page are in microseconds after `zero`."""
+    """The page's data for the run so far. `now` is in seconds on any clock; page times are in microseconds after `origin`."""
 
-    def __init__(self, lines: MessagesBetween, nodes: Sequence[int] = ()) -> None:
+    def __init__(self, read_messages: MessagesBetween, nodes: Sequence[int] = ()) -> None:
         self.rows: deque[list[Any]] = deque()
         self.states = StateRows()
         self.state = ClusterState()
@@ -54,23 +54,25 @@ class Chronicle:
         self.zero: int | None = None
         self.end = 0
         self._nodes = nodes
-        self._lines = lines
+        self._read_messages = read_messages
         self._history: StateHistory | None = None
         self._base: int | None = None  # when the axis begins, in Unix microseconds
         self._shifts: dict[int, int] = {}  # from the clock of each node to the axis
         self._pending: list[tuple[float, Event | ProcessChange]] = []  # not yet in the history, each with when it was read
-        self._deeds: Sequence[Deed] = ()
-        self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # between the rounds
-        self._latest: dict[int, Event] = {}  # the last event of each node: when it died, if it did
-        self._open: list[AboutRound] = []  # of rounds that have no row yet
-        self._unvoted: list[list[Any]] = []
+        self._manual_actions: Sequence[Deed] = ()
+        self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # the events between the rounds
+        self._last_events: dict[int, Event] = {}  # the last event of each node, which dates its crash if it has crashed
+        self._open_events: list[AboutRound] = []  # of rounds that have no row yet
+        self._file_rows: list[list[Any]] = []  # rows of rounds that are only known from the file
         self._last_row = 0
         self._is_between_stale = False
 
     @property
     def began(self) -> float | None:
         """When the page's time begins, in Unix seconds."""
-        return None if self.zero is None or self._base is None else (self._base + self.zero) / 1e6
+        if self.zero is None or self._base is None:
+            return None
+        return (self._base + self.zero) / 1e6
 
     def add_event(self, event: Event, *, is_shown: bool = True) -> None:
         """Add an event; those of a node come in order. A round that is not shown gets no row, but counts for the state."""
@@ -80,63 +82,67 @@ class Chronicle:
         self._pending.append((event.heard, event))
         named = (*event.voters, *event.learners) if isinstance(event, State | Members) else ()
         self.lane_count = max(self.lane_count, *(node + 1 for node in (event.node, *named)))
-        previous = self._latest.get(event.node)
-        self._latest[event.node] = event
+        previous = self._last_events.get(event.node)
+        self._last_events[event.node] = event
         if isinstance(event, AboutRound):
             if is_shown and event.round > self._last_row:
-                self._open.append(event)
-        elif not isinstance(event, State) and not (_is_pre_vote(event) and _is_pre_vote(previous)):
-            if isinstance(event, Start) and previous is not None:
-                self._events.append(previous)  # since when it was down
-            self._events.append(event)
+                self._open_events.append(event)
+            return
+        is_repeated_pre_vote = _is_pre_vote(event) and _is_pre_vote(previous)
+        if isinstance(event, State) or is_repeated_pre_vote:
+            return
+        if isinstance(event, Start) and previous is not None:
+            self._events.append(previous)  # it shows since when the node was down
+        self._events.append(event)
 
-    def set_deeds(self, deeds: Sequence[Deed], now: float) -> None:
-        """Take the whole record of what was done to the nodes by hand, which they cannot log."""
-        known = set(self._deeds)
-        for deed in deeds:
-            if deed not in known and deed.node is not None and deed.verb in _PROCESS_AFTER:
-                self.observe({deed.node: _PROCESS_AFTER[deed.verb]}, deed.t, deed.ts, now)
-        self._deeds = deeds
+    def set_deeds(self, actions: Sequence[Deed], now: float) -> None:
+        """Set the complete list of manual actions, such as kills and pauses, which the nodes cannot log themselves."""
+        known = set(self._manual_actions)
+        for action in actions:
+            if action not in known and action.node is not None and action.verb in _PROCESS_AFTER:
+                self.observe({action.node: _PROCESS_AFTER[action.verb]}, action.t, action.ts, now)
+        self._manual_actions = actions
 
     def observe(self, processes: Mapping[int, Process], t: int, ts: float, now: float) -> None:
-        """Take the state of processes at `t`, in microseconds of this machine's monotonic clock, which is `ts` in Unix time."""
+        """Record the state of processes at `t`, in microseconds of this machine's monotonic clock. `ts` is its Unix time."""
         t += self._find_shift(t, ts)
         for node, process in processes.items():
             self.lane_count = max(self.lane_count, node + 1)
             self._pending.append((now, ProcessChange(t, node, process)))
 
     def add_file_rounds(self, rounds: Iterable[FileRound], t: int) -> None:
-        """Take rounds that nodes without vote logs have written by `t`, in microseconds of the monotonic clock."""
-        if self._last_row or self._open:
+        """Add rounds that nodes without vote logs have written by `t`, in microseconds of the monotonic clock."""
+        if self._last_row or self._open_events:
             return
         for round_ in rounds:
-            self.zero = t if self.zero is None else self.zero
+            if self.zero is None:
+                self.zero = t
             start = t - self.zero
             self.end = max(self.end, start)
             count = len(round_.blocks)
-            self._unvoted.append([round_.ordinal, start, 0, "written", None, 0, count, [], [], [], entries(round_), []])
+            self._file_rows.append([round_.ordinal, start, 0, "written", None, 0, count, [], [], [], entries(round_), []])
 
     def take(self, now: float) -> Update:
-        """Return what is complete by now."""
+        """Return what has become complete since the last call."""
         states = self._advance_history(now)
-        rows = [*self._unvoted, *self._take_rows(now)]
-        self._unvoted = []
-        self._keep(rows)
+        rows = [*self._file_rows, *self._take_rows(now)]
+        self._file_rows = []
+        self._store_rows(rows)
         before = self.between
         if self._is_between_stale:
             self.between = self._describe_between()
             self._is_between_stale = False
         return Update(rows, states, self.between if self.between != before else None, self.end)
 
-    def rows_of(self, events: Sequence[Event], number: int, lines: MessagesBetween) -> list[list[Any]]:
-        """Return the row of one round, made of these events alone; none if they do not show it written. Changes nothing."""
+    def rows_of(self, events: Sequence[Event], number: int, read_messages: MessagesBetween) -> list[list[Any]]:
+        """Return the row of one round, built only from these events; no row if they do not show it as written."""
         lanes = max([self.lane_count, *(event.node + 1 for event in events)])
         recording = from_events(events, self._base, range(lanes))
         trace = recording.traces.get(number)
         if self.zero is None or trace is None or trace.state != "written":
             return []
-        picture = live_picture(recording, {number: trace}, self.zero, recording.events[-1].t)
-        return round_rows(picture, {number: _read_entries(trace, lines)})
+        diagram = live_picture(recording, {number: trace}, self.zero, recording.events[-1].t)
+        return round_rows(diagram, {number: _read_round_messages(trace, read_messages)})
 
     def _find_shift(self, t: int, ts: float) -> int:
         clock_start = int(ts * 1e6) - t
@@ -145,15 +151,16 @@ class Chronicle:
         return onto_axis(clock_start, self._base)
 
     def _advance_history(self, now: float) -> StateRows:
-        """Add the items that no earlier ones can follow any more."""
-        settled = [item.t for heard, item in self._pending if now - heard >= SETTLED]
+        """Add the pending items to the history that are so old that no earlier ones can arrive any more."""
+        settled = [item.t for read_at, item in self._pending if now - read_at >= SETTLED]
         if not settled:
             return StateRows()
         until = max(settled)
         items = sorted((item for _, item in self._pending if item.t <= until), key=lambda item: item.t)
-        self._pending = [(heard, item) for heard, item in self._pending if item.t > until]
+        self._pending = [(read_at, item) for read_at, item in self._pending if item.t > until]
         if self._history is None:
-            self.zero = items[0].t if self.zero is None else self.zero
+            if self.zero is None:
+                self.zero = items[0].t
             self._history = StateHistory(self.zero, self._nodes, max_moments=MAX_MOMENTS)
         for item in items:
             self._history.add(item)
@@ -168,57 +175,61 @@ class Chronicle:
             self.states.extend(states, MAX_PROGRESS)
         return states
 
-    def _record(self, events: Iterable[Event]) -> Recording:
+    def _make_recording(self, events: Iterable[Event]) -> Recording:
         unique = {id(event): event for event in events}
         return from_events(sorted(unique.values(), key=lambda event: event.seq), self._base, range(self.lane_count))
 
     def _take_rows(self, now: float) -> list[list[Any]]:
-        if self.zero is None or not self._open:
+        if self.zero is None or not self._open_events:
             return []
-        recording = self._record([*list(self._events)[-_EVENTS_FOR_ROUNDS:], *self._open])
+        recording = self._make_recording([*list(self._events)[-_EVENTS_FOR_ROUNDS:], *self._open_events])
         ready = self._find_ready(recording, now)
         if not ready:
             return []
         self._last_row = max(ready)
-        self._open = [event for event in self._open if event.round > self._last_row]
-        picture = live_picture(recording, ready, self.zero, recording.events[-1].t)
-        return round_rows(picture, {index: _read_entries(trace, self._lines) for index, trace in ready.items()})
+        self._open_events = [event for event in self._open_events if event.round > self._last_row]
+        diagram = live_picture(recording, ready, self.zero, recording.events[-1].t)
+        return round_rows(
+            diagram, {number: _read_round_messages(trace, self._read_messages) for number, trace in ready.items()}
+        )
 
     def _find_ready(self, recording: Recording, now: float) -> dict[int, RoundTrace]:
-        heard: dict[int, float] = {}
-        for event in self._open:
-            heard[event.round] = max(heard.get(event.round, 0.0), event.heard)
+        """Return the open rounds that are finished, and for which no more events are expected."""
+        read_at: dict[int, float] = {}
+        for event in self._open_events:
+            read_at[event.round] = max(read_at.get(event.round, 0.0), event.heard)
         ready = {}
-        for index in sorted(heard.keys() & recording.traces.keys()):
-            trace = recording.traces[index]
+        for number in sorted(read_at.keys() & recording.traces.keys()):
+            trace = recording.traces[number]
             if trace.state not in ("written", "decided") or trace.winner is None or trace.winner.leader is None:
                 continue  # another leader may decide another round with this number
-            if now - heard[index] < (SETTLED if trace.state == "written" else GIVEN_UP):
+            delay = SETTLED if trace.state == "written" else GIVEN_UP
+            if now - read_at[number] < delay:
                 break  # later ones wait, so that rows are in order
-            ready[index] = trace
+            ready[number] = trace
         return ready
 
     def _describe_between(self) -> dict[str, Any]:
         assert self._history is not None
         assert self.zero is not None
-        last = self.zero + self._history.now + 1  # what ended just now is over
-        recording = self._record(event for event in (*self._events, *self._latest.values()) if event.t <= last)
-        recording.paused = pauses(self._deeds, self._base, last)
-        picture = live_picture(recording, {}, self.zero, last)
-        picture.bands += self._find_silent_deaths(recording, picture, last)
-        return between(picture, self._history)
+        last = self.zero + self._history.now + 1  # one more, so that what has just ended does not count as open
+        recording = self._make_recording(event for event in (*self._events, *self._last_events.values()) if event.t <= last)
+        recording.paused = pauses(self._manual_actions, self._base, last)
+        diagram = live_picture(recording, {}, self.zero, last)
+        diagram.bands += self._find_unlogged_downtime(recording, diagram, last)
+        return between(diagram, self._history)
 
-    def _find_silent_deaths(self, recording: Recording, picture: Timeline, last: int) -> list[Band]:
-        """Of nodes that keep no vote log, only the deeds show that they were killed or stopped."""
-        zero = picture.zero
-        logging = {event.node for event in recording.events if isinstance(event, Start | AboutRound)}
+    def _find_unlogged_downtime(self, recording: Recording, diagram: Timeline, last: int) -> list[Band]:
+        """Return when nodes without a vote log were down. Only the manual actions show that."""
+        origin = diagram.zero
+        logging_nodes = {event.node for event in recording.events if isinstance(event, Start | AboutRound)}
         return [
-            Band(node, max(0, since - zero), until - zero, "down", f"node {node} was down", is_open=until >= last)
-            for since, until, node in pauses(self._deeds, self._base, last, ("kill", "stop"))
-            if node not in logging and until >= zero
+            Band(node, max(0, since - origin), until - origin, "down", f"node {node} was down", is_open=until >= last)
+            for since, until, node in pauses(self._manual_actions, self._base, last, ("kill", "stop"))
+            if node not in logging_nodes and until >= origin
         ]
 
-    def _keep(self, rows: Iterable[list[Any]]) -> None:
+    def _store_rows(self, rows: Iterable[list[Any]]) -> None:
         self.rows.extend(rows)
         if len(self.rows) > MAX_ROUNDS:
             older = len(self.rows) // 2
@@ -229,6 +240,8 @@ def _is_pre_vote(event: Event | None) -> bool:
     return isinstance(event, Election) and event.pre
 
 
-def _read_entries(trace: RoundTrace, lines: MessagesBetween) -> list[ShownMessage]:
+def _read_round_messages(trace: RoundTrace, read_messages: MessagesBetween) -> list[ShownMessage]:
     ballot = trace.winner.ballot if trace.winner is not None else None
-    return list(lines(ballot.offset, ballot.end)) if ballot is not None and ballot.count else []
+    if ballot is None or not ballot.count:
+        return []
+    return list(read_messages(ballot.offset, ballot.end))

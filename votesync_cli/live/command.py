@@ -1,4 +1,4 @@
-"""Runs a command line of votesync in a process of its own: one that takes long, or whose output somebody wants to read."""
+"""Runs votesync commands in a subprocess, for commands that take long or whose output is shown on the page."""
 
 from __future__ import annotations
 
@@ -17,15 +17,20 @@ LIMIT = 120.0  # seconds
 PYTHON_MODULE = (sys.executable, "-P", "-m")
 
 
-def run_votesync(common: Common, words: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
-    """Run `votesync WORDS` for the same project.
+def run_votesync(common: Common, arguments: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
+    """Run votesync with these arguments for the same project.
 
     Raises: subprocess.TimeoutExpired after two minutes.
     """
-    own = ["--file", str(compose_file(common)), *(["-p", common.project] if common.project else [])]
-    own += ["--engine", common.engine] if common.engine else []
-    command = [*PYTHON_MODULE, "votesync_cli", *own, *words]
-    return run_program(common, ["nice", "-n", str(nice), *command] if nice and platform.IS_POSIX else command)
+    command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file(common))]
+    if common.project:
+        command += ["-p", common.project]
+    if common.engine:
+        command += ["--engine", common.engine]
+    command += arguments
+    if nice and platform.IS_POSIX:
+        command = ["nice", "-n", str(nice), *command]
+    return run_program(common, command)
 
 
 def run_program(common: Common, command: Sequence[str]) -> subprocess.CompletedProcess[str]:

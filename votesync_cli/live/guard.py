@@ -1,4 +1,4 @@
-"""Who may do what on the page: which sites may ask, the secret of whoever acts, and how much guests may write. Pure."""
+"""Access control for the page: the allowed origins, the presenter's key, and rate limits for guests. Pure."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ _IP_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}|\[[\da-f:.]+\]")
 
 @dataclass(slots=True)
 class Guard:
-    """`names` are the host names under which the page answers, beside IP addresses; `key` is the presenter's secret."""
+    """Checks requests. `host_names` are the names under which the page answers, besides IP addresses."""
 
     names: frozenset[str]
-    key: str
+    key: str  # the presenter's secret
     is_shared: bool
     clock: Callable[[], float]
     guests_may_write: bool = True
-    _last: dict[str, float] = field(default_factory=dict)
-    _recent: list[float] = field(default_factory=list)
+    _last_sent: dict[str, float] = field(default_factory=dict)
+    _recent_times: list[float] = field(default_factory=list)
 
     def admits(self, headers: Mapping[str, str]) -> bool:
-        """Whether a request is for this page, neither sent by another site nor under a name that was rebound to us.
+        """Return whether a request comes from this page, and not from another site or through DNS rebinding.
 
-        Nobody can rebind an IP address, so every one is admitted. So is every port, since a tunnel may have another one.
+        An IP address cannot be rebound, so all are allowed. So is every port, since a tunnel may use another one.
         """
         host = headers.get("host", "").lower()
         name = re.sub(r":\d+$", "", host)
@@ -41,26 +41,26 @@ class Guard:
         return headers.get("origin", f"http://{host}").lower() == f"http://{host}"
 
     def may_act(self, headers: Mapping[str, str]) -> bool:
-        """Whether a request has the secret."""
+        """Return whether a request has the presenter's key."""
         return hmac.compare_digest(headers.get("x-votesync-key", "").encode(), self.key.encode())
 
     def refuses(self, guest: str, text: str) -> str:
-        """Why a guest may not write this now; empty if it may, which counts as one message."""
+        """Return why a guest may not send this message now. If it may, count the message and return an empty string."""
         now = self.clock()
-        self._recent = [t for t in self._recent if now - t < 1.0]
+        self._recent_times = [t for t in self._recent_times if now - t < 1.0]
         if not self.is_shared:
-            return "Only the presenter writes here."
+            return "Only the presenter can send messages."
         if not self.guests_may_write:
             return "The presenter has switched messages off."
         if len(text) > MAX_TEXT:
             return f"A message has at most {MAX_TEXT} characters."
-        if now - self._last.get(guest, -PAUSE) < PAUSE:
+        if now - self._last_sent.get(guest, -PAUSE) < PAUSE:
             return f"One message every {PAUSE:.0f} seconds, please."
-        if len(self._recent) >= PER_SECOND:
-            return "Everybody is writing at once. Try again in a moment."
-        self._recent.append(now)
-        self._last.pop(guest, None)
-        self._last[guest] = now
-        if len(self._last) > MAX_GUESTS:
-            self._last.pop(next(iter(self._last)))
+        if len(self._recent_times) >= PER_SECOND:
+            return "Too many guests are sending messages. Try again in a moment."
+        self._recent_times.append(now)
+        self._last_sent.pop(guest, None)
+        self._last_sent[guest] = now
+        if len(self._last_sent) > MAX_GUESTS:
+            self._last_sent.pop(next(iter(self._last_sent)))
         return ""

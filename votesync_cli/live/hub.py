@@ -1,4 +1,4 @@
-"""Passes updates on to all viewers of the page. Each viewer reads at its own pace, so nobody can make the others wait."""
+"""Publishes updates to all viewers of the page. Each viewer reads at its own pace, so a slow one does not delay the others."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
 MAX_VIEWERS = 400
-MAX_UPDATES = 1000  # kept for viewers that are behind; whoever has missed more loads the page again
+MAX_UPDATES = 1000  # kept for viewers that are behind; a viewer that has missed more reloads the page
 # All tabs of a browser share six connections to a server. Further tabs poll, which leaves some for the buttons.
 MAX_STREAMS_PER_ADDRESS = 3
 POLL_MS = 500
@@ -31,7 +31,7 @@ def format_event(name: str, content: Any, number: int | None = None) -> str:
 
 
 class Hub:
-    """Any thread may publish; the streams run in one event loop. Events are numbered, and `cursor` is the last number."""
+    """Distributes numbered events. Any thread may publish; streams run in one event loop. `cursor` is the last number."""
 
     def __init__(self) -> None:
         self.cursor = time.time_ns() // 1000  # above all numbers of an earlier server, whose pages then load again
@@ -52,7 +52,7 @@ class Hub:
     def append(self, name: str, content: Any) -> None:
         """Publish an update, which adds to the earlier ones."""
         with self._lock:
-            self._updates.append(self._number(name, content))
+            self._updates.append(self._make_event(name, content))
             if len(self._updates) > MAX_UPDATES:
                 self._oldest = self._updates.popleft().number
         self._wake_viewers()
@@ -60,11 +60,11 @@ class Hub:
     def publish(self, name: str, content: Any) -> None:
         """Publish a value, which replaces the earlier one of that name."""
         with self._lock:
-            self._values[name] = self._number(name, content)
+            self._values[name] = self._make_event(name, content)
         self._wake_viewers()
 
     def reset(self) -> None:
-        """Have all viewers load the page again."""
+        """Make all viewers reload the page."""
         with self._lock:
             self.cursor += 1
             self._oldest = self.cursor
@@ -99,7 +99,7 @@ class Hub:
             self._viewers.discard(wake_up)
             self._streams -= Counter([address])
 
-    def _number(self, name: str, content: Any) -> _Event:
+    def _make_event(self, name: str, content: Any) -> _Event:
         self.cursor += 1
         return _Event(self.cursor, format_event(name, content))
 

@@ -1,4 +1,4 @@
-"""Plays a lesson on the page: the presenter runs each step, and everybody reads its conclusion once that has come true."""
+"""Plays a lesson on the page. The presenter runs each step, and its conclusion is shown once the cluster confirms it."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from votesync_cli.live.lesson_plans import SUMMARIES, LessonStep, plan_lesson
 from votesync_cli.live.watch import LOG_DELAY, ClusterWatcher
 
 MAX_OUTPUT = 1500  # characters
-PATIENCE = 30.0  # seconds until what a step claims has to have happened
+PATIENCE = 30.0  # seconds within which the result of a step has to appear
 
 
 class Lesson:
-    """One lesson at a time. It publishes the `lesson`, whose step is ready, running, done or failed."""
+    """Runs one lesson at a time. It publishes the event `lesson` with the current step: ready, running, done or failed."""
 
     def __init__(self, common: Common, watcher: ClusterWatcher, hub: Hub) -> None:
         self._common = common
@@ -59,46 +59,46 @@ class Lesson:
         steps = self._steps
         step = steps[self._number]
         self._show("running")
-        has_come_true, output = self._run(step)
+        has_succeeded, output = self._run(step)
         time.sleep(LOG_DELAY)
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
-        if has_come_true:
+        if has_succeeded:
             self._show("done", conclusion=step.conclusion, output=output, until=self._watcher.chronicle.end)
         else:
             self._show("failed", conclusion="This step did not go as planned, so the lesson ends here.", output=output)
 
     def _run(self, step: LessonStep) -> tuple[bool, str]:
-        """Run a step. Returns whether its conclusion has come true, and the end of its output."""
-        is_as_planned = False
+        """Run a step. Return whether it had the expected result, and the end of its output."""
+        has_succeeded = False
         output = ""
         for _ in ticks(PATIENCE if step.is_read_only else 0, 1.0):
             code, output = run_command(self._common, step.command)
-            is_as_planned = code == step.code and re.search(step.shows, " ".join(output.split())) is not None
-            if is_as_planned:
+            has_succeeded = code == step.code and re.search(step.shows, " ".join(output.split())) is not None
+            if has_succeeded:
                 break
-        if is_as_planned and step.expects is not None:
+        if has_succeeded and step.expects is not None:
             time.sleep(LOG_DELAY)  # the state from before the command proves nothing
-            is_as_planned = any(step.expects(self._watcher.chronicle.state) for _ in ticks(PATIENCE))
-        return is_as_planned, output[-MAX_OUTPUT:]
+            has_succeeded = any(step.expects(self._watcher.chronicle.state) for _ in ticks(PATIENCE))
+        return has_succeeded, output[-MAX_OUTPUT:]
 
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]
         self._state = state
         position = {"number": self._number + 1, "steps": len(self._steps)}
-        self._hub.publish("lesson", {**position, "state": state, "words": step.words, "command": step.command, **result})
+        self._hub.publish("lesson", {**position, "state": state, "intro": step.words, "command": step.command, **result})
 
 
 def run_command(common: Common, line: str) -> tuple[int | None, str]:
-    """Run `votesync` or `grep`. Returns the exit code, None if it took too long, and the output."""
+    """Run `votesync` or `grep`. Return the exit code, which is None after a timeout, and the output."""
     program, *arguments = shlex.split(line)
     try:
         if program == "votesync":
-            done = command.run_votesync(common, arguments)
+            result = command.run_votesync(common, arguments)
         elif shutil.which(program):
-            done = command.run_program(common, [program, *arguments])
+            result = command.run_program(common, [program, *arguments])
         else:
-            done = command.run_program(common, [*command.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
+            result = command.run_program(common, [*command.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
     except subprocess.TimeoutExpired as error:
         return None, f"The command took more than {error.timeout:g} seconds."
-    return done.returncode, (done.stdout + done.stderr).strip()
+    return result.returncode, (result.stdout + result.stderr).strip()

@@ -1,4 +1,4 @@
-"""The lessons of the page: the scenarios of `votesync demo`, worded for the ring and fitted to the cluster's size. Pure."""
+"""The lessons of the page: the scenarios of `votesync demo`, adapted to the page and to the size of the cluster. Pure."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ StateCheck = Callable[[ClusterState], bool]
 
 @dataclass(frozen=True, slots=True)
 class LessonStep:
-    """One command. `words` come before it; the `conclusion` is shown only if it has come true.
+    """One command of a lesson. `intro` is shown before it, `conclusion` after it has succeeded.
 
-    That takes the exit `code`, output that matches `shows`, and a state of which `expects` holds. A step that only reads is
-    repeated until then.
+    It succeeds if it exits with `exit_code`, its output matches `output_pattern`, and the state of the cluster passes
+    `state_check`. A read-only step is repeated until it succeeds.
     """
 
     words: str
@@ -35,8 +35,8 @@ class LessonStep:
 
 
 @dataclass(frozen=True, slots=True)
-class _Setting:
-    """The cluster when a lesson begins. `tag` tells the messages of this lesson from those of earlier ones."""
+class _LessonSetup:
+    """The cluster when a lesson begins. `tag` distinguishes the messages of this lesson from those of earlier ones."""
 
     state: ClusterState
     leader: int
@@ -55,54 +55,54 @@ class _Setting:
 def plan_lesson(name: str, state: ClusterState, file: str, tag: str) -> list[LessonStep]:
     """Return the steps of a lesson for this cluster, which writes `file`.
 
-    Raises: CommandFailed if the cluster is too small or not whole.
+    Raises: CommandFailed if the cluster is too small or not healthy.
     """
     if len(state.voters) < MIN_NODES:
         hint = f"Run `votesync up --nodes {MIN_NODES}` first."
         raise CommandFailed(f"A lesson needs at least {spell_number(MIN_NODES)} nodes.", hint)
-    if state.faults or not _is_united(state):
+    if state.faults or not _is_healthy(state):
         raise CommandFailed("A lesson needs all nodes, a leader, and no faults.", "Click on Heal first.")
     leader = state.leaders[0]
-    setting = _Setting(state, leader, [node for node in state.voters if node != leader], file, tag)
-    proof = LessonStep(
-        "Now the proof: check the file against what the clients sent, how the nodes voted, and their journals.",
+    setup = _LessonSetup(state, leader, [node for node in state.voters if node != leader], file, tag)
+    verify_step = LessonStep(
+        "Finally, verify the file against the clients' histories, the vote logs and the journals.",
         "votesync verify",
         "No rule is broken.",
     )
-    return [*_PLANS[name](setting), proof]
+    return [*_PLANS[name](setup), verify_step]
 
 
-def _is_united(state: ClusterState) -> bool:
-    """Whether all voters run and follow one leader."""
+def _is_healthy(state: ClusterState) -> bool:
+    """Return whether all voters are running and follow the same leader."""
     if len(state.leaders) != 1:
         return False
     nodes = [state.nodes[number] for number in state.voters]
     return all(node.process == "running" and node.leader == state.leaders[0] for node in nodes)
 
 
-def _plan_vote(setting: _Setting) -> list[LessonStep]:
-    text = f"Hello, class ({setting.tag})"
+def _plan_vote(setup: _LessonSetup) -> list[LessonStep]:
+    text = f"Hello, class ({setup.tag})"
     return [
         LessonStep(
             "A client sends a line. The leader appends it to its log as a new round, and asks all nodes to vote.",
             f'votesync send "{text}"',
-            f"The round was decided as soon as {setting.majority} nodes had it on disk. Later votes change nothing.",
+            f"The round was decided as soon as {setup.majority} nodes had it on disk. Later votes change nothing.",
             _WRITTEN,
         ),
         LessonStep(
             "Decided messages are written to one file. How many times is this one in it?",
-            setting.count_in_file(text),
-            "Once.",
+            setup.count_in_file(text),
+            "The message is in the file exactly once.",
             r"\A1\Z",
         ),
     ]
 
 
-def _plan_dead_leader(setting: _Setting) -> list[LessonStep]:
-    leader = setting.leader
+def _plan_dead_leader(setup: _LessonSetup) -> list[LessonStep]:
+    leader = setup.leader
     return [
         LessonStep(
-            f"Node {leader} leads. We kill it, as a power cut would. Watch the election timers of the others.",
+            f"Node {leader} is the leader. We kill it, as a power cut would. Watch the election timers of the others.",
             f"votesync kill {leader}",
             "The heartbeats stopped, a timer ran out, and another node was elected in a higher term.",
             expects=lambda state: can_decide(state) and state.leaders[0] != leader,
@@ -110,69 +110,70 @@ def _plan_dead_leader(setting: _Setting) -> list[LessonStep]:
         LessonStep(
             f"Node {leader} comes back. Its log lacks the rounds of the new term.",
             f"votesync start {leader}",
-            "It follows the new leader, who sends it the rounds that it has missed.",
-            expects=_is_united,
+            "It follows the new leader, which sends it the rounds that it has missed.",
+            expects=_is_healthy,
         ),
     ]
 
 
-def _plan_split_brain(setting: _Setting) -> list[LessonStep]:
-    state = setting.state
-    leader = setting.leader
-    minority = sorted([leader, *setting.followers[: (len(state.voters) - 1) // 2 - 1]])
+def _plan_split_brain(setup: _LessonSetup) -> list[LessonStep]:
+    state = setup.state
+    leader = setup.leader
+    minority_size = (len(state.voters) - 1) // 2
+    minority = sorted([leader, *setup.followers[: minority_size - 1]])
     larger = len(state.voters) - len(minority)
-    small_text = f"From the smaller side ({setting.tag})"
+    small_text = f"From the smaller side ({setup.tag})"
     return [
         LessonStep(
             f"We cut the network in two: {nodes_text(minority)} on one side, {spell_number(larger)} nodes on the other."
             f" The leader, node {leader}, is on the smaller side. Will there be two leaders, and two files?",
             f"votesync fault partition {','.join(map(str, minority))}",
-            "The larger side has elected a leader. The old one heard no majority, and has stepped down.",
-            expects=lambda now: can_decide(now) and leader not in now.leaders,
+            "The larger side has elected a new leader. The old leader lost contact with the majority, and has stepped down.",
+            expects=lambda current: can_decide(current) and leader not in current.leaders,
         ),
         LessonStep(
             "A client sends a message to the smaller side.",
             f'votesync send --node {leader} --no-failover --timeout 5 "{small_text}"',
-            f"It was not confirmed. {capitalize(describe_share(len(minority), state))} is not a majority.",
+            f"The message was not confirmed. {capitalize(describe_share(len(minority), state))} is not a majority.",
             "not acknowledged",
             code=1,
         ),
         LessonStep(
             "Another client sends one to the larger side.",
-            f'votesync send --node {setting.followers[-1]} --no-failover "From the larger side ({setting.tag})"',
-            f"It is written. {capitalize(describe_share(larger, state))} is a majority.",
+            f'votesync send --node {setup.followers[-1]} --no-failover "From the larger side ({setup.tag})"',
+            f"The message is written. {capitalize(describe_share(larger, state))} is a majority.",
             _WRITTEN,
         ),
         LessonStep(
             "We heal the network. Watch the logs of the smaller side.",
             "votesync fault heal",
-            "All nodes follow one leader again, and get what was decided without them.",
-            expects=_is_united,
+            "All nodes follow one leader again, and the smaller side gets the rounds that it has missed.",
+            expects=_is_healthy,
         ),
         LessonStep(
             "Were there two files for a while? We look for both messages.",
-            f'grep -o "From the .* side .{setting.tag}." {shlex.quote(setting.file)}',
+            f'grep -o "From the .* side .{setup.tag}." {shlex.quote(setup.file)}',
             "Only the larger side has written. There is one file, in one order.",
             r"\AFrom the larger side \S+\Z",
         ),
     ]
 
 
-def _plan_zombie_writer(setting: _Setting) -> list[LessonStep]:
-    writer = setting.followers[0]
-    session = f"send-zombie-{setting.tag}"
-    text = f"From the grave ({setting.tag})"
+def _plan_zombie_writer(setup: _LessonSetup) -> list[LessonStep]:
+    writer = setup.followers[0]
+    session = f"send-zombie-{setup.tag}"
+    text = f"From the slow node ({setup.tag})"
     return [
         LessonStep(
-            f"A node writes when the leader gives it permission. From now on, node {writer} hears the leader 600 ms late.",
-            f"votesync fault delay {setting.leader}:{writer} 600ms",
-            f"What the leader sends to node {writer} is delayed, the permission too.",
-            expects=lambda state: bool(state.faults) and _is_united(state),
+            f"A node writes when the leader gives it permission. We delay messages from the leader to node {writer} by 600 ms.",
+            f"votesync fault delay {setup.leader}:{writer} 600ms",
+            f"Everything that the leader sends to node {writer} now arrives late, including the permission to write.",
+            expects=lambda state: bool(state.faults) and _is_healthy(state),
         ),
         LessonStep(
             f"A client sends a message to node {writer}.",
             f'votesync send --session {session} --number 1 --node {writer} --no-failover "{text}"',
-            "It is written. But by whom?",
+            "The message is written. The next step shows which node wrote it.",
             _WRITTEN,
         ),
         LessonStep(
@@ -185,67 +186,79 @@ def _plan_zombie_writer(setting: _Setting) -> list[LessonStep]:
         ),
         LessonStep(
             "Two nodes have written it. How many times is it in the file?",
-            setting.count_in_file(text),
-            "Once. A round is decided together with its place in the file, so a late writer only repeats what is there.",
+            setup.count_in_file(text),
+            "The message is in the file exactly once. A round is decided together with its offset in the file, so a late"
+            " writer only repeats the bytes that are already there.",
             r"\A1\Z",
         ),
         LessonStep("We heal the link.", "votesync fault heal", "No fault is left.", expects=lambda state: not state.faults),
     ]
 
 
-def _plan_lost_majority(setting: _Setting) -> list[LessonStep]:
-    state = setting.state
-    dead = " ".join(map(str, sorted([setting.leader, *setting.followers[: state.majority - 1]])))
-    left = describe_share(len(state.voters) - state.majority, state)
+def _plan_lost_majority(setup: _LessonSetup) -> list[LessonStep]:
+    state = setup.state
+    dead = " ".join(map(str, sorted([setup.leader, *setup.followers[: state.majority - 1]])))
+    survivors = describe_share(len(state.voters) - state.majority, state)
     return [
         LessonStep(
-            f"{capitalize(setting.majority)} nodes die at once, among them the leader.",
+            f"{capitalize(setup.majority)} nodes die at once, among them the leader.",
             f"votesync kill {dead}",
-            f"Nobody is elected: {left} is not a majority.",
-            expects=lambda now: now.has_majority is False and not now.leaders,
+            f"No leader is elected: {survivors} is not a majority.",
+            expects=lambda current: current.has_majority is False and not current.leaders,
         ),
         LessonStep(
             "A client sends a message anyway.",
-            f'votesync send --timeout 6 "Is anybody there? ({setting.tag})"',
-            "It was not confirmed. The others might be alive behind a broken cable, and decide otherwise.",
+            f'votesync send --timeout 6 "Is anybody there? ({setup.tag})"',
+            "The message was not confirmed. The remaining nodes cannot tell a crash from a network partition, in which the"
+            " others could still decide rounds.",
             "not acknowledged",
             code=1,
         ),
         LessonStep(
             "The dead nodes come back, and read their journals.",
             f"votesync start {dead}",
-            "The nodes have elected a leader, and go on where they stopped.",
-            expects=_is_united,
+            "The nodes have elected a leader, and continue where they stopped.",
+            expects=_is_healthy,
         ),
     ]
 
 
-def _plan_retry(setting: _Setting) -> list[LessonStep]:
-    text = f"Exactly once ({setting.tag})"
+def _plan_retry(setup: _LessonSetup) -> list[LessonStep]:
+    text = f"Exactly once ({setup.tag})"
 
     def send_to(node: int) -> str:
-        return f'votesync send --session send-retry-{setting.tag} --number 1 --time 700 --node {node} "{text}"'
+        return f'votesync send --session send-retry-{setup.tag} --number 1 --time 700 --node {node} "{text}"'
 
     return [
         LessonStep(
             "A client sends a message. It is number 1 of its session.",
-            send_to(setting.leader),
-            "The reply names its round, and its place in the file.",
+            send_to(setup.leader),
+            "The reply names its round and its offset in the file.",
             _WRITTEN,
         ),
         LessonStep(
             "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1 again,"
             " to another node.",
-            send_to(setting.followers[0]),
-            "It is confirmed again. The nodes know number 1, and only reply.",
+            send_to(setup.followers[0]),
+            "The message is confirmed again. The nodes recognize number 1 as a duplicate, and do not write it again.",
             "#1: ",
         ),
-        LessonStep("And once more, to a third node.", send_to(setting.followers[1]), "Confirmed again.", "#1: "),
-        LessonStep("How many times is it in the file?", setting.count_in_file(text), "Once.", r"\A1\Z"),
+        LessonStep(
+            "The client sends it once more, to a third node.",
+            send_to(setup.followers[1]),
+            "The message is confirmed again.",
+            "#1: ",
+        ),
+        LessonStep(
+            "How many times is the message in the file?",
+            setup.count_in_file(text),
+            "The message is in the file exactly once.",
+            r"\A1\Z",
+        ),
     ]
 
 
-_PLANS: Mapping[str, Callable[[_Setting], list[LessonStep]]] = {
+_PLANS: Mapping[str, Callable[[_LessonSetup], list[LessonStep]]] = {
     "vote": _plan_vote,
     "dead-leader": _plan_dead_leader,
     "split-brain": _plan_split_brain,
@@ -257,8 +270,8 @@ _PLANS: Mapping[str, Callable[[_Setting], list[LessonStep]]] = {
 SUMMARIES = {
     "vote": "A message is voted on and written",
     "dead-leader": "The leader dies, and the others elect a new one",
-    "split-brain": "The network is cut in two, and only one side goes on",
+    "split-brain": "The network is cut in two, and only one side keeps working",
     "zombie-writer": "A node writes after it lost the permission, and does no harm",
-    "lost-majority": "A majority dies, and the rest refuses to decide",
+    "lost-majority": "A majority dies, and the other nodes stop deciding rounds",
     "retry": "A message is sent three times and written once",
 }

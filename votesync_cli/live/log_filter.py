@@ -24,32 +24,33 @@ _PROGRESS_EVENTS = (b'"event":"ballot"', b'"event":"vote"', b'"event":"decided"'
 
 
 class LogFilter:
-    """Keeps every round while the cluster is calm, and every `every`-th one while it is busy."""
+    """Keeps all rounds while the cluster is quiet, and every n-th round while it is busy. `interval` is that n."""
 
     def __init__(self) -> None:
         self.every = 1
         self.is_measured = False
         self._highest = 0
-        self._changed_after = 0  # the last round that had been seen when `every` changed
+        self._changed_after = 0  # the last round that had been seen when `interval` changed
         self._measured: tuple[float, int] | None = None  # when, and the highest round by then
 
     def sieve(self, text: bytes) -> bytes:
         """Return the needed lines among some whole lines of one node's log."""
-        every = self.every
+        interval = self.every
         positions = []
         previous = 0
         for match in _ROUND.finditer(text):
-            index = int(match[1])
+            round_number = int(match[1])
             # The first line past a multiple may be a vote on several rounds that includes that multiple.
-            if index % every == 0 or (previous and index // every > previous // every):
+            is_past_multiple = previous > 0 and round_number // interval > previous // interval
+            if round_number % interval == 0 or is_past_multiple:
                 positions.append(match.start())
-            if index > previous:
-                previous = index
+            if round_number > previous:
+                previous = round_number
         self._highest = max(self._highest, previous)
-        return text if every == 1 else keep_state_lines(text, positions)
+        return text if interval == 1 else keep_state_lines(text, positions)
 
     def is_shown(self, event: AboutRound) -> bool:
-        """Whether an event belongs to a round of which all lines are kept."""
+        """Return whether an event belongs to a round of which all lines are kept."""
         first = event.first if isinstance(event, Vote) else event.round
         multiple = event.round - event.round % self.every
         return multiple >= first and multiple > self._changed_after
@@ -65,7 +66,8 @@ class LogFilter:
 
     def _adapt(self, rate: float) -> None:
         self.is_measured = True
-        is_busy = rate > (BUSY_RATE if self.every == 1 else BUSY_RATE / 2)
+        threshold = BUSY_RATE if self.every == 1 else BUSY_RATE / 2  # lower while sampling, so that it does not flap
+        is_busy = rate > threshold
         wanted = sampling_interval(rate, SHOWN_RATE) if is_busy else 1
         is_small_step_down = 1 < wanted < self.every <= 2.5 * wanted  # not worth a change
         if wanted != self.every and not is_small_step_down:
@@ -82,17 +84,17 @@ def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:
 
     starts = {find_line_start(position) for position in positions}
     starts.update(find_line_start(match.start()) for match in _OTHER_EVENT.finditer(text))
-    for floor, ceiling in pairwise([0, *sorted(starts), len(text)]):
-        found = (text.rfind(event, floor, ceiling) for event in _PROGRESS_EVENTS)
+    for lower, upper in pairwise([0, *sorted(starts), len(text)]):
+        found = (text.rfind(event, lower, upper) for event in _PROGRESS_EVENTS)
         starts.update(find_line_start(position) for position in found if position >= 0)
     return b"".join(text[start : text.index(b"\n", start) + 1] for start in sorted(starts))
 
 
-def read_state_lines(pieces: Iterable[bytes], until: float) -> Iterator[bytes]:
-    """Return the lines that tell the state of a node before a time, in Unix seconds. Its log comes in pieces of any size."""
+def read_state_lines(chunks: Iterable[bytes], until: float) -> Iterator[bytes]:
+    """Yield the lines that show the state of a node before a time, in Unix seconds. `chunks` of its log have any size."""
     rest = b""
-    for piece in pieces:
-        text, newline, rest = (rest + piece).rpartition(b"\n")
+    for chunk in chunks:
+        text, newline, rest = (rest + chunk).rpartition(b"\n")
         text += newline
         end = _find_time(text, until)
         yield from keep_state_lines(text[:end]).splitlines()

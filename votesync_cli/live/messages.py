@@ -1,4 +1,4 @@
-"""Sends the messages that people write on the page, and tells all viewers how each one fares."""
+"""Sends the messages that people type on the page, and publishes the state of each to all viewers."""
 
 from __future__ import annotations
 
@@ -52,13 +52,14 @@ class MessageSender:
         self._lock = threading.Lock()
 
     def send(self, session: str, text: str, node: int | None, cuts_off: bool) -> str:
-        """Begin to send a message, in a new session if `session` is empty. Returns its id at once.
+        """Start sending a message, in a new session if `session` is empty. Return its id without waiting.
 
         Raises: CommandFailed if too many messages wait.
         """
         message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
         with self._lock:
-            if sum(other.state == "waiting" for other in self._messages) >= MAX_WAITING:
+            waiting_count = sum(1 for other in self._messages if other.state == "waiting")
+            if waiting_count >= MAX_WAITING:
                 raise CommandFailed("Too many messages are waiting.", "Try again in a moment.")
             recent = self._messages[-MAX_LISTED:]
             still_waiting = [other for other in self._messages[:-MAX_LISTED] if other.state == "waiting"]
@@ -78,30 +79,32 @@ class MessageSender:
                 message.state = "failed"
             self._publish()
         if message.round is not None:
-            time.sleep(LOG_DELAY)  # or the round would reach the page before what led to it
+            time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
             rows = self._watcher.find_rows_of_message(message.round, message.text, since)
             self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
 
     def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
-        first = None if session else 1
-        batch = LineBatch(f"{message.text}\n".encode(), session or TYPED + message.id, first, time.time_ns() // 1000, TIMEOUT)
+        first_number = None if session else 1
+        batch = LineBatch(
+            f"{message.text}\n".encode(), session or TYPED + message.id, first_number, time.time_ns() // 1000, TIMEOUT
+        )
         node = None if message.node is None else str(message.node)
         with open_project(self._common) as (engine, project):
             return next_to_nodes(engine, project, node, failover=node is None)(batch)
 
     def _cut_off_and_send(self, message: PageMessage) -> Replies:
-        """Connect to a node, cut it off, and only then send: without a majority, a node lets no new client begin."""
-        done = run_votesync(self._common, ["access", "--here", "--json"])
-        if done.returncode:
-            raise CommandFailed(done.stderr.strip().partition("\n")[0], "")
-        facts = json.loads(done.stdout)
-        access = understood(facts)
+        """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
+        result = run_votesync(self._common, ["access", "--here", "--json"])
+        if result.returncode:
+            raise CommandFailed(result.stderr.strip().partition("\n")[0], "")
+        access_json = json.loads(result.stdout)
+        access = understood(access_json)
         nodes = [entry for entry in access.nodes if entry[0] == message.node]
         if not nodes:
             raise CommandFailed(f"Node {message.node} has no address on this machine.", "")
-        shared_dir = str(self._watcher.project.shared_dir) if "history" in facts else None
-        order = Order(nodes, TYPED + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
-        order = replace(order, cluster=access.cluster, credentials=access.credentials)
+        shared_dir = str(self._watcher.project.shared_dir) if "history" in access_json else None
+        request = Order(nodes, TYPED + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
+        request = replace(request, cluster=access.cluster, credentials=access.credentials)
 
         async def yield_text_after_cut() -> AsyncIterator[str]:
             await asyncio.sleep(CONNECT_TIME)
@@ -109,7 +112,7 @@ class MessageSender:
             yield message.text
 
         replies: Replies = []
-        asyncio.run(send_lines(order, yield_text_after_cut(), replies.append))
+        asyncio.run(send_lines(request, yield_text_after_cut(), replies.append))
         return replies
 
     def _append(self, message: PageMessage, session: str) -> None:

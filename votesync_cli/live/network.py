@@ -1,4 +1,4 @@
-"""Where the page is served: a port, the address of this machine for others, and the code that leads a phone there."""
+"""Serves the page: finds a free port and this machine's address for guests, and makes a QR code for it."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ _VIRTUALBOX_NETWORK = ipaddress.ip_network("192.168.56.0/24")  # Windows names i
 _ADDRESS = re.compile(r"([a-z\d][a-z\d.-]*)(:\d{1,5})?", re.IGNORECASE)
 
 
-def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.socket:
-    """A socket on the wanted port, or on the first free one from `first` on.
+def listen(host: str, wanted: int | None, first: int, count: int) -> socket.socket:
+    """Return a listening socket on the `wanted` port, or else on the first free one of `count` ports from `first` on.
 
     Raises: EnvironmentFault.
     """
-    for port in [wanted] if wanted is not None else range(first, first + tried):
+    ports = range(first, first + count) if wanted is None else [wanted]
+    for port in ports:
         try:
             return socket.create_server((host, port))  # it listens at once: the browser may be faster than the server
         except OSError as error:
@@ -45,12 +46,11 @@ def listen(host: str, wanted: int | None, first: int, tried: int) -> socket.sock
 def list_adapters() -> list[tuple[str, str]]:
     """Return the name and the IPv4 address of each network adapter that is up."""
     up = {name for name, state in psutil.net_if_stats().items() if state.isup}
-    return [
-        (name, entry.address)
-        for name, entries in psutil.net_if_addrs().items()
-        for entry in entries
-        if name in up and entry.family == socket.AF_INET
-    ]
+    adapters = []
+    for name, entries in psutil.net_if_addrs().items():
+        if name in up:
+            adapters += [(name, entry.address) for entry in entries if entry.family == socket.AF_INET]
+    return adapters
 
 
 def choose_address(adapters: Iterable[tuple[str, str]]) -> str:
@@ -67,7 +67,7 @@ def choose_address(adapters: Iterable[tuple[str, str]]) -> str:
 
     candidates = [adapter for adapter in adapters if not ipaddress.ip_address(adapter[1]).is_loopback]
     if not candidates:
-        raise EnvironmentFault("This machine is in no network, so nobody could follow.", "Connect it, or omit --share.")
+        raise EnvironmentFault("Cannot share the page: this machine is in no network.", "Connect it, or omit --share.")
     return min(candidates, key=rank)[1]
 
 
@@ -84,16 +84,18 @@ def build_guest_url(address: str, port: int) -> str:
 
 
 def invitation(url: str | None) -> dict[str, Any]:
-    """What the presenter shows: the guests' URL, and a QR code for it as the size and the path of a drawing."""
+    """Return the guests' URL and its QR code, as the size and the path of an SVG. Return nothing if the page is not shared."""
     if url is None:
         return {}
     rows = [list(row) for row in segno.make(url, micro=False).matrix_iter(border=2)]
-    path = "".join(f"M{x} {y}.5h1" for y, row in enumerate(rows) for x, dark in enumerate(row) if dark)
+    path = ""
+    for y, row in enumerate(rows):
+        path += "".join(f"M{x} {y}.5h1" for x, is_dark in enumerate(row) if is_dark)
     return {"guests": url, "code": [len(rows), path]}
 
 
-def serve_page(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None] | None) -> None:
-    """Serve until Ctrl-C. `on_exit` ends the streams, which would keep the server waiting."""
+def serve_page(app: ASGIApp, server_socket: socket.socket, on_exit: Callable[[], None] | None) -> None:
+    """Serve until Ctrl-C. `on_exit` has to end the event streams, or the server would wait for them."""
 
     class Server(uvicorn.Server):
         async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
@@ -102,4 +104,4 @@ def serve_page(app: ASGIApp, bound: socket.socket, on_exit: Callable[[], None] |
             await super().shutdown(sockets)
 
     config = uvicorn.Config(app, log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False)
-    Server(config).run(sockets=[bound])
+    Server(config).run(sockets=[server_socket])

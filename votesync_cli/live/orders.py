@@ -1,4 +1,4 @@
-"""What can be done on the page: each order is one or several verbs of the command line, and answers with a sentence."""
+"""The actions behind the page's buttons and menus. Each runs one or more commands, and returns a sentence."""
 
 from __future__ import annotations
 
@@ -16,24 +16,26 @@ from votesync_cli.engines.readiness import leader
 from votesync_cli.errors import CommandFailed
 from votesync_cli.votes.text import nodes_text
 
-SLOW_LINKS = ("delay", "all", "300ms")  # most of the span of the election timeouts
+SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
 SLOW_FOR = 2.5  # seconds: two or three elections
-ELECTION = 5.0  # seconds
+ELECTION = 5.0  # seconds to wait for a leader
 MOST_WORDS = 64
 
 
-def run_order(common: Common, verb: str, words: Sequence[str]) -> str:
-    """Do what somebody clicked on; returns what was done.
+def run_order(common: Common, command: str, arguments: Sequence[str]) -> str:
+    """Run the action that was clicked, and return a sentence on what was done.
 
     Raises: VotesyncError.
     """
-    match verb, words:
+    match command, arguments:
         case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
-            return " ".join(f"{result.text}." for result in act_on(common, verb, words))
-        case "cut" | "delay", [_, *_] if len(words) <= MOST_WORDS:
-            for link in words:
-                start_fault(common, [verb, link.replace("-", "<->"), *(["100ms"] if verb == "delay" else [])])
-            return f"{'Cut' if verb == 'cut' else 'Slowed down'}: {', '.join(words)}."
+            return " ".join(f"{result.text}." for result in act_on(common, command, arguments))
+        case "cut" | "delay", [_, *_] if len(arguments) <= MOST_WORDS:
+            amount = ["100ms"] if command == "delay" else []
+            for link in arguments:
+                start_fault(common, [command, link.replace("-", "<->"), *amount])
+            done = "Cut" if command == "cut" else "Slowed down"
+            return f"{done}: {', '.join(arguments)}."
         case "skew", [node]:
             start_fault(common, ["skew", node, "+10s"])
             return f"The clock of node {node} is 10 seconds ahead."
@@ -49,44 +51,46 @@ def run_order(common: Common, verb: str, words: Sequence[str]) -> str:
             return _recover(common)
         case "split-vote", _:
             return _split_vote(common)
-    raise CommandFailed("The page asked for something that does not exist.", "Load it again.")
+    raise CommandFailed("The page asked for an action that does not exist.", "Reload the page.")
 
 
 def _split_cluster(common: Common) -> str:
     """Cut off the largest minority that includes the leader, if there is one."""
     with open_project(common) as (engine, project):
-        ids, first = [node.id for node in project.nodes], leader(ask_nodes(engine, project, 2.0)) or 0
-    others = [node for node in ids if node != first]
-    minority = sorted([first, *others[: max(0, (len(ids) - 1) // 2 - 1)]])
+        ids = [node.id for node in project.nodes]
+        leader_id = leader(ask_nodes(engine, project, 2.0)) or 0
+    others = [node for node in ids if node != leader_id]
+    minority_size = max(1, (len(ids) - 1) // 2)
+    minority = sorted([leader_id, *others[: minority_size - 1]])
     start_fault(common, ["partition", ",".join(map(str, minority))])
     return f"Cut off {nodes_text(minority)}."
 
 
 def _recover(common: Common) -> str:
-    for verb in ("unpause", "start"):
+    for command in ("unpause", "start"):
         with contextlib.suppress(CommandFailed):  # there may be nothing to do
-            list(act_on(common, verb, ["all"]))
+            list(act_on(common, command, ["all"]))
     heal_faults(common)
-    return "All nodes run, and all faults are healed."
+    return "All nodes are running, and all faults are healed."
 
 
 def _split_vote(common: Common) -> str:
-    """On slow links, several nodes stand for election before they hear of each other."""
-    _, first = standing(common)
+    """Kill the leader while all links are slow, so that several nodes become candidates before they hear of each other."""
+    _, leader_id = standing(common)
     start_fault(common, SLOW_LINKS, SLOW_FOR)
-    list(act_on(common, "kill", [str(first)]))
-    return f"Killed node {first} while all links are slow: several nodes will stand for election at once."
+    list(act_on(common, "kill", [str(leader_id)]))
+    return f"Killed node {leader_id} while all links are slow: several nodes will stand for election at once."
 
 
 def standing(common: Common) -> tuple[list[int], int]:
-    """The nodes that run, and the one that leads; an election gets a moment to end.
+    """Return the running nodes and the leader. If there is no leader, wait briefly for an election.
 
     Raises: CommandFailed.
     """
     deadline = time.monotonic() + ELECTION
     with open_project(common) as (engine, project):
-        while (first := leader(statuses := ask_nodes(engine, project, 2.0))) is None:
+        while (leader_id := leader(statuses := ask_nodes(engine, project, 2.0))) is None:
             if time.monotonic() > deadline:
                 raise CommandFailed("There is no leader now.", "Heal the cluster first.")
             time.sleep(POLL)
-    return [node.node for node in statuses if node.state == "running"], first
+    return [node.node for node in statuses if node.state == "running"], leader_id

@@ -1,4 +1,4 @@
-"""The page's server: the page, a stream of updates, and orders from whoever has the secret."""
+"""The page's server: it serves the page and a stream of updates, and accepts actions from the presenter."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ HEADERS = {
 
 @dataclass(frozen=True, slots=True)
 class PageActions:
-    """What the page can make happen. Each may raise VotesyncError.
+    """The functions behind the page's requests. Each may raise VotesyncError.
 
-    `run_order` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
+    `run_action` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
     `send_message` takes a session ("" for the presenter), a text, a node and whether to cut that node off first.
     It returns the id of the message.
     """
@@ -48,30 +48,38 @@ class PageActions:
 
 
 class OriginFilter:
-    """Refuses requests that another site sent, or that came by another name, and adds the headers that each answer has."""
+    """Middleware that rejects requests from other sites or for other host names, and adds the security headers."""
 
     def __init__(self, app: ASGIApp, guard: Guard) -> None:
-        self._app, self._guard = app, guard
+        self._app = app
+        self._guard = guard
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """One request."""
+        """Handle one request."""
 
-        async def dressed(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 MutableHeaders(scope=message).update(HEADERS)
             await send(message)
 
-        headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope.get("headers", ())}
-        if scope["type"] == "http" and not self._guard.admits(headers):
-            await PlainTextResponse("This page is not for other sites or names.\n", 403)(scope, receive, dressed)
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
             return
-        await self._app(scope, receive, dressed if scope["type"] == "http" else send)
+        headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope.get("headers", ())}
+        if self._guard.admits(headers):
+            await self._app(scope, receive, send_with_headers)
+        else:
+            response = PlainTextResponse("Requests from other sites or for other host names are not allowed.\n", 403)
+            await response(scope, receive, send_with_headers)
 
 
-def page_app(guard: Guard, page: Callable[[], str], live: LiveHandlers | None = None) -> ASGIApp:
-    """The application. `page` gives the page as it is now; that of a recorded run has no `live` handlers."""
-    routes = [Route("/", lambda _: HTMLResponse(page())), *(live.routes() if live else ())]
-    return OriginFilter(Starlette(routes=routes, exception_handlers={HTTPException: _refusal, VotesyncError: _refusal}), guard)
+def page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandlers | None = None) -> ASGIApp:
+    """Return the ASGI application. The page of a recorded run has no `live` handlers."""
+    routes = [Route("/", lambda _: HTMLResponse(render_page()))]
+    if live:
+        routes += live.routes()
+    app = Starlette(routes=routes, exception_handlers={HTTPException: _error_response, VotesyncError: _error_response})
+    return OriginFilter(app, guard)
 
 
 class LiveHandlers:
@@ -85,54 +93,61 @@ class LiveHandlers:
         hub.publish("guestsMayWrite", guard.is_shared)
 
     def routes(self) -> list[Route]:
-        """The stream of updates, and what the page can post."""
-        posts = {
-            "/hello": self._hello,
-            "/act": self._act,
-            "/messages": self._messages,
-            "/lesson": self._lesson,
-            "/view": self._view,
-            "/guests": self._guests,
+        """Return the routes for the stream of updates and for the page's POST requests."""
+        handlers = {
+            "/hello": self._post_hello,
+            "/act": self._post_action,
+            "/messages": self._post_message,
+            "/lesson": self._post_lesson,
+            "/view": self._post_view,
+            "/guests": self._post_guests,
         }
-        return [Route("/events", self._get_events), *(Route(path, post, methods=["POST"]) for path, post in posts.items())]
+        return [
+            Route("/events", self._get_events),
+            *(Route(path, handler, methods=["POST"]) for path, handler in handlers.items()),
+        ]
 
     async def _get_events(self, request: Request) -> Response:
         if self._hub.is_full:
-            return PlainTextResponse("Too many are watching already.\n", 503)
+            return PlainTextResponse("Too many viewers are connected.\n", 503)
         resumed = request.headers.get("last-event-id")
         seen = resumed or request.query_params.get("cursor", "")
         cursor = int(seen) if re.fullmatch(r"[0-9]{1,20}", seen) else self._hub.cursor
-        events = self._hub.stream(_address_of(request), cursor, is_first=resumed is None)
+        events = self._hub.stream(_client_address(request), cursor, is_first=resumed is None)
         return StreamingResponse(events, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
-    async def _hello(self, request: Request) -> Response:
+    async def _post_hello(self, request: Request) -> Response:
         if self._guard.may_act(request.headers):
             return JSONResponse({"can": True, **self._invitation})
         return JSONResponse({"can": False})
 
-    async def _act(self, request: Request) -> Response:
-        body = await self._order_in(request)
-        words = [str(word) for word in body["words"]] if isinstance(body.get("words"), list) else []
-        return JSONResponse({"text": await run_in_threadpool(self._actions.run_order, str(body.get("verb")), words)})
+    async def _post_action(self, request: Request) -> Response:
+        body = await self._read_presenter_request(request)
+        arguments = []
+        if isinstance(body.get("words"), list):
+            arguments = [str(argument) for argument in body["words"]]
+        text = await run_in_threadpool(self._actions.run_order, str(body.get("verb")), arguments)
+        return JSONResponse({"text": text})
 
-    async def _lesson(self, request: Request) -> Response:
-        body = await self._order_in(request)
+    async def _post_lesson(self, request: Request) -> Response:
+        body = await self._read_presenter_request(request)
         await run_in_threadpool(self._actions.control_lesson, str(body.get("op")), str(body.get("name", "")))
         return JSONResponse({})
 
-    async def _view(self, request: Request) -> Response:
+    async def _post_view(self, request: Request) -> Response:
         """Tell the guests what the presenter is looking at."""
-        self._hub.publish("view", await self._order_in(request))
+        self._hub.publish("view", await self._read_presenter_request(request))
         return JSONResponse({})
 
-    async def _guests(self, request: Request) -> Response:
+    async def _post_guests(self, request: Request) -> Response:
         """Switch the guests' messages on or off."""
-        self._guard.guests_may_write = (await self._order_in(request)).get("mayWrite") is True
+        body = await self._read_presenter_request(request)
+        self._guard.guests_may_write = body.get("mayWrite") is True
         self._hub.publish("guestsMayWrite", self._guard.is_shared and self._guard.guests_may_write)
         return JSONResponse({})
 
-    async def _messages(self, request: Request) -> Response:
-        body = await _body(request)
+    async def _post_message(self, request: Request) -> Response:
+        body = await _read_body(request)
         text = body.get("text")
         node = body.get("node")
         if not isinstance(text, str) or not text.strip():
@@ -143,37 +158,39 @@ class LiveHandlers:
             raise HTTPException(400, "A node is named by its number.")
         session = ""
         if not self._guard.may_act(request.headers):
-            guest = _address_of(request)
-            if why := self._guard.refuses(guest, text):
-                raise HTTPException(429, why)
-            session = f"guest-{hashlib.sha256(f'{guest}{self._guard.key}'.encode()).hexdigest()[:5]}"
-            node = None  # or guests could fill the list of waiting messages from the smaller side of a partition
+            guest = _client_address(request)
+            if reason := self._guard.refuses(guest, text):
+                raise HTTPException(429, reason)
+            digest = hashlib.sha256(f"{guest}{self._guard.key}".encode()).hexdigest()
+            session = f"guest-{digest[:5]}"
+            node = None  # otherwise guests could fill the list of waiting messages from the smaller side of a partition
         cuts_off = node is not None and body.get("cutsOff") is True
         return JSONResponse({"id": self._actions.send_message(session, text, node, cuts_off)})
 
-    async def _order_in(self, request: Request) -> dict[str, Any]:
+    async def _read_presenter_request(self, request: Request) -> dict[str, Any]:
+        """Return the body of a request that only the presenter may send."""
         if not self._guard.may_act(request.headers):
             raise HTTPException(403, "Only the presenter can do this. Open the address that `votesync live` printed.")
-        if body := await _body(request):
+        if body := await _read_body(request):
             return body
-        raise HTTPException(400, "That is no order.")
+        raise HTTPException(400, "The request body is empty, too long, or not a JSON object.")
 
 
-def _address_of(request: Request) -> str:
+def _client_address(request: Request) -> str:
     return request.client.host if request.client is not None else ""
 
 
-async def _body(request: Request) -> dict[str, Any]:
-    """The JSON object that was sent; empty if it is none, or too long."""
+async def _read_body(request: Request) -> dict[str, Any]:
+    """Return the JSON object in a request; an empty one if the body is something else, or too long."""
     data = b""
-    async for piece in request.stream():
-        data += piece
+    async for chunk in request.stream():
+        data += chunk
         if len(data) > MOST_BODY:
             return {}
     return json_object(data)
 
 
-async def _refusal(_: Request, error: Any) -> Response:
+async def _error_response(_: Request, error: Any) -> Response:
     if isinstance(error, VotesyncError):
         return JSONResponse({"text": f"{error.message} {error.hint}".strip()}, 409)
     return JSONResponse({"text": error.detail}, error.status_code, error.headers)

@@ -10,46 +10,57 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.insight.timeline.page import ShownMessage, entries
 from votesync_cli.votes.blocks import FileRound, rounds_in
 
-_PIECE = 1 << 20
-MOST_BYTES = 1 << 16  # of a round
+_CHUNK_SIZE = 1 << 20
+MOST_BYTES = 1 << 16  # only this much of a round is read
 
 
 class SharedText:
-    """The file, read from its begin to its end once. Rounds are asked for in their order."""
+    """Reads the shared file once from start to end. Rounds have to be requested in their order."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._position = self._lines = self._rounds = 0
+        self._position = 0
+        self._line_count = 0  # before `_position`
+        self._round_count = 0
 
     def closed(self) -> list[FileRound]:
-        """The rounds that have been closed since the last call: all that is known of nodes that log no votes."""
+        """Return the rounds that were closed since the last call. For nodes without vote logs, that is the only source."""
         try:
             with self._path.open("rb") as stream:
                 stream.seek(self._position)
-                text, end, _ = stream.read(_PIECE).rpartition(SEPARATOR)
-        except OSError:  # it appears with the first message
+                body, separator, _ = stream.read(_CHUNK_SIZE).rpartition(SEPARATOR)
+        except OSError:  # the file is created with the first message
             return []
-        rounds = [self._placed(one) for one in rounds_in(io.BytesIO(text + end))]
-        self._position, self._lines = self._position + len(text + end), self._lines + (text + end).count(b"\n")
-        self._rounds += len(rounds)
+        text = body + separator
+        rounds = [self._renumber(round_) for round_ in rounds_in(io.BytesIO(text))]
+        self._advance(text)
+        self._round_count += len(rounds)
         return rounds
 
-    def _placed(self, round_: FileRound) -> FileRound:
-        """A round with the numbers of its lines, and its own, in the whole file."""
-        blocks = tuple(replace(block, line=block.line + self._lines) for block in round_.blocks)
-        return replace(round_, ordinal=round_.ordinal + self._rounds, blocks=blocks)
-
     def between(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
-        """The messages between two offsets; none while they are not in this file. For `keep`, see `entries`."""
+        """Return the messages between two offsets, if the file has them yet. For `keep`, see `list_shown_messages`."""
         try:
             with self._path.open("rb") as stream:
-                if start < self._position:  # a file that was begun anew
-                    self._position = self._lines = 0
+                if start < self._position:  # the file was replaced by a new one
+                    self._position = 0
+                    self._line_count = 0
                 stream.seek(self._position)
-                while self._position < start and (piece := stream.read(min(_PIECE, start - self._position))):
-                    self._position, self._lines = self._position + len(piece), self._lines + piece.count(b"\n")
-                text = stream.read(end - start if keep else min(end - start, MOST_BYTES)) if self._position == start else b""
+                while self._position < start:
+                    chunk = stream.read(min(_CHUNK_SIZE, start - self._position))
+                    if not chunk:
+                        return []
+                    self._advance(chunk)
+                text = stream.read(end - start if keep else min(end - start, MOST_BYTES))
         except OSError:  # a copy that is being rebuilt
             return []
         round_ = next(rounds_in(io.BytesIO(text)), None)
-        return entries(self._placed(round_), keep) if round_ is not None else []
+        return entries(self._renumber(round_), keep) if round_ is not None else []
+
+    def _advance(self, text: bytes) -> None:
+        self._position += len(text)
+        self._line_count += text.count(b"\n")
+
+    def _renumber(self, round_: FileRound) -> FileRound:
+        """Return a round that was parsed from a chunk, with its ordinal and line numbers counted in the whole file."""
+        blocks = tuple(replace(block, line=block.line + self._line_count) for block in round_.blocks)
+        return replace(round_, ordinal=round_.ordinal + self._round_count, blocks=blocks)

@@ -44,7 +44,7 @@ from votesync_cli.runs.following import NICE
 from votesync_cli.runs.locate import find_subject
 
 PORT = 8765
-TRIED = 20  # ports, if others use the first ones
+TRIED = 20  # if the first ports are in use
 
 ShareOption = Annotated[bool, typer.Option("--share", help="Let other devices in this network watch, and write messages.")]
 PortOption = Annotated[
@@ -52,7 +52,7 @@ PortOption = Annotated[
 ]
 AddressOption = Annotated[
     str | None,
-    typer.Option("--address", metavar="HOST[:PORT]", help="Share the page under this address; default: that of the Wi-Fi."),
+    typer.Option("--address", metavar="HOST[:PORT]", help="Share the page under this address; default: the Wi-Fi address."),
 ]
 OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the page in the browser.")]
 
@@ -67,7 +67,7 @@ def live(
 ) -> int:
     """Watch the cluster in the browser, in slow motion, and click on it to break things. Starts one if there is none.
 
-    Ctrl-C closes the page; the cluster goes on.
+    Ctrl-C closes the page; the cluster keeps running.
 
     Examples:
       votesync live                 the cluster of this directory
@@ -77,58 +77,62 @@ def live(
     from votesync_cli.live import network
 
     is_shared = share or address is not None
-    bound = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, PORT, TRIED)
-    number = bound.getsockname()[1]
-    own = f"http://127.0.0.1:{number}/"
-    with bound, contextlib.ExitStack() as after:
-        guests = None
+    server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, PORT, TRIED)
+    bound_port = server_socket.getsockname()[1]
+    own_url = f"http://127.0.0.1:{bound_port}/"
+    with server_socket, contextlib.ExitStack() as stack:
+        guest_url = None
         if is_shared:
-            guests = network.build_guest_url(address or network.choose_address(network.list_adapters()), number)
-        guard = Guard(_list_host_names(guests), secrets.token_urlsafe(12), is_shared, time.monotonic)
+            guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
+        guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
         if run is not None:
             text = recorded_page(common, run)
-            app, on_exit = page_app(guard, lambda: text), None
+            app = page_app(guard, lambda: text)
+            on_exit = None
         else:
-            app, on_exit = after.enter_context(_running(common, guard, network.invitation(guests)))
-            own += f"#key={guard.key}"
-        _announce(common, own, guests, opened=open_)
-        network.serve_page(app, bound, on_exit)
+            app, on_exit = stack.enter_context(_serve_cluster(common, guard, network.invitation(guest_url)))
+            own_url += f"#key={guard.key}"
+        _announce(common, own_url, guest_url, open_browser=open_)
+        network.serve_page(app, server_socket, on_exit)
     return 0
 
 
-def _list_host_names(guests: str | None) -> frozenset[str]:
+def _list_host_names(guest_url: str | None) -> frozenset[str]:
     """Return the names under which the page answers."""
-    if guests is None:
+    if guest_url is None:
         return frozenset({"localhost"})
     machine = socket.gethostname().lower()
-    return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guests).hostname or machine})
+    return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guest_url).hostname or machine})
 
 
 def recorded_page(common: Common, run: Path) -> str:
-    """The page of a recorded run. Raises: VotesyncError."""
+    """Return the page of a recorded run. Raises: VotesyncError."""
     with open_case(common, find_subject(common, run)) as case:
         return "".join(whole_run_page(case, case.index_votes(), case.saved_verdict()))
 
 
-def _announce(common: Common, own: str, guests: str | None, *, opened: bool) -> None:
+def _announce(common: Common, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
+    """Print the URLs, and open the page if there is a display."""
     if common.json:
-        sys.stdout.write(json.dumps({"url": own, "guests": guests}) + "\n")
+        sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
     else:
-        sys.stdout.write(f"Watch and act:  {own}\n" + (f"Guests watch:   {guests}\n" if guests else ""))
+        sys.stdout.write(f"Watch and act:  {own_url}\n")
+        if guest_url:
+            sys.stdout.write(f"Guests watch:   {guest_url}\n")
     sys.stdout.flush()
     has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
-    if opened and has_screen and not common.json:
-        webbrowser.open(own)
-    say("Press Ctrl-C to close the page. The cluster goes on.")
+    if open_browser and has_screen and not common.json:
+        webbrowser.open(own_url)
+    say("Press Ctrl-C to close the page. The cluster keeps running.")
 
 
 @contextlib.contextmanager
-def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
-    """The page of the running cluster, which is started if there is none, and what sends its viewers away.
+def _serve_cluster(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
+    """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
 
     Raises: VotesyncError.
     """
-    _start(common)
+    _ensure_cluster(common)
     with open_project(common) as (engine, project):
         running_nodes(engine, project)
         hub = Hub()
@@ -144,7 +148,7 @@ def _running(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterat
             watcher.stopped.set()
 
 
-def _start(common: Common) -> None:
+def _ensure_cluster(common: Common) -> None:
     """Start the cluster, unless some of its nodes run."""
     if compose_file(common).exists():
         with open_project(common) as (engine, project), contextlib.suppress(CommandFailed):
@@ -155,16 +159,16 @@ def _start(common: Common) -> None:
 
 
 def _render_page(engine: Engine, watcher: ClusterWatcher, hub: Hub) -> str:
-    cursor = hub.cursor  # before the rest is read: the page ignores what it gets twice, but it must miss nothing
+    cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
     project = watcher.project
-    chronicle = watcher.chronicle
+    feed = watcher.chronicle
     lessons = list(SUMMARIES.items())
     data = run_data(Timeline(), project.name) | watcher.describe_axis()
     data |= {
         "path": str(from_here(project.output)),
-        "rounds": list(chronicle.rows),
-        "states": chronicle.states.to_json(),
-        "between": chronicle.between,
+        "rounds": list(feed.rows),
+        "states": feed.states.to_json(),
+        "between": feed.between,
         "proof": None,
         "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.links is not None, "cursor": cursor},
     }

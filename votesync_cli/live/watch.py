@@ -32,8 +32,8 @@ from votesync_cli.votes.sampling import mentions_round
 
 STEP = 0.25  # seconds between two updates
 LOG_DELAY = 1.0  # seconds until what a node has logged is on the page
-OBSERVE_EVERY = 2.0  # seconds between two looks at the processes, unless a node reports that it has lost another
-PAST_ROUNDS = 200  # that the page begins with
+OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
+PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
 
 _PROCESSES: dict[str, Process] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
@@ -49,7 +49,7 @@ def read_file_stamp(path: Path) -> tuple[int, int]:
 
 
 class ClusterWatcher(threading.Thread):
-    """Keeps the chronicle up to date and publishes what is new, until `stopped` is set."""
+    """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
 
     def __init__(self, common: Common, engine: Engine, project: ComposeProject, hub: Hub) -> None:
         super().__init__(name="watcher", daemon=True)
@@ -69,8 +69,8 @@ class ClusterWatcher(threading.Thread):
         self.chronicle = Chronicle(SharedText(self.project.output).between, [node.id for node in self.project.nodes])
         self.filter = LogFilter()
         self._reader = LogReader()
-        self._text = SharedText(self.project.output)
-        self._deeds_stamp = (0, 0)
+        self._file_reader = SharedText(self.project.output)
+        self._actions_stamp = (0, 0)
 
     def run(self) -> None:
         """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
@@ -88,7 +88,7 @@ class ClusterWatcher(threading.Thread):
             raise
 
     def _read_past(self, until: float) -> None:
-        """Read what happened before the first round that is shown: elections, faults and deaths may still be in effect."""
+        """Read the events before the first shown round, because elections, faults and crashes may still be in effect."""
         for name in self.project.vote_loggers:
             with contextlib.suppress(VotesyncError):  # a node on a host that is off
                 for line in read_state_lines(self._engine.raw_log(self.project, name), until):
@@ -102,16 +102,19 @@ class ClusterWatcher(threading.Thread):
             threading.Thread(target=self._follow_logs, args=(names, since), name="logs", daemon=True).start()
 
     def _follow_logs(self, names: Sequence[str], since: float) -> None:
-        """Read these logs for ever. They end when all of their nodes are down, and go on when one is started."""
+        """Read these logs until the watcher stops. They end when all their nodes are down, and resume when one is started."""
         while not self.stopped.is_set():
             with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
                 present = [name for name in names if name in self.project.vote_loggers]
-                for line in self._engine.logs(self.project, present, follow=True, since=since or None, sieve=self._sieve):
+                for line in self._engine.logs(
+                    self.project, present, follow=True, since=since or None, sieve=self._filter_lines
+                ):
                     self._lines.append(line)
                     since = max(since, min(line.ts, time.time()) + 1e-6)
             self.stopped.wait(REOPEN_AFTER)
 
-    def _sieve(self, text: bytes) -> bytes:
+    def _filter_lines(self, text: bytes) -> bytes:
+        """Apply the current filter, which `_start_over` replaces while the logs are being read."""
         return self.filter.sieve(text)
 
     def _step(self) -> None:
@@ -120,11 +123,11 @@ class ClusterWatcher(threading.Thread):
         for line in self._take_lines():
             self._add_line(line, now)
         self.filter.measure(now)
-        self._read_deeds(now)
+        self._read_manual_actions(now)
         if now >= self._observe_at:
             self._observe(now)
         if self.project.links is not None:
-            self.chronicle.add_file_rounds(self._text.closed(), now_mono())
+            self.chronicle.add_file_rounds(self._file_reader.closed(), now_mono())
         self._publish(self.chronicle.take(time.monotonic()))
 
     def _reread_project(self) -> None:
@@ -158,22 +161,23 @@ class ClusterWatcher(threading.Thread):
             self._observe_at = now
         self.chronicle.add_event(event, is_shown=isinstance(event, AboutRound) and self.filter.is_shown(event))
 
-    def _read_deeds(self, now: float) -> None:
+    def _read_manual_actions(self, now: float) -> None:
         run = store.current(self.project)
         if run is None:
             return
         path = run.path / store.DEEDS
         stamp = read_file_stamp(path)
-        if stamp != self._deeds_stamp:
+        if stamp != self._actions_stamp:
             with contextlib.suppress(OSError):  # a run moves when it ends
                 self.chronicle.set_deeds(deeds_of(path.read_bytes().splitlines()), now)
-            self._deeds_stamp = stamp
+            self._actions_stamp = stamp
             self._observe_at = now
 
     def _observe(self, now: float) -> None:
-        """Ask the engine which nodes run: no log tells of `kill -9`, or of the last node that dies."""
+        """Ask the engine which nodes are running, because no log shows a `kill -9` or the crash of the last node."""
         self._observe_at = now + OBSERVE_EVERY
-        began = (now_mono(), time.time())
+        start_mono = now_mono()
+        start_wall = time.time()
         try:
             services = self._engine.observe(self.project)
         except VotesyncError as error:
@@ -184,10 +188,10 @@ class ClusterWatcher(threading.Thread):
         for service in services:
             if service.role == "node":
                 processes[service.id] = _PROCESSES.get(service.state, "down")
-        # Each state is dated so that an event of the node during the look cannot contradict it.
+        # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}
-        self.chronicle.observe(running, *began, now)
+        self.chronicle.observe(running, start_mono, start_wall, now)
         self.chronicle.observe(others, now_mono(), time.time(), now)
 
     def _report_problem(self, problem: str) -> None:
@@ -203,9 +207,9 @@ class ClusterWatcher(threading.Thread):
 
     def describe_axis(self) -> dict[str, Any]:
         """Return the lanes, when the page's time began, and where it ends."""
-        chronicle = self.chronicle
-        lanes = [f"node {node}" for node in range(chronicle.lane_count)]
-        return {"lanes": lanes, "nodes": len(lanes), "began": chronicle.began or time.time(), "end": chronicle.end}
+        feed = self.chronicle
+        lanes = [f"node {node}" for node in range(feed.lane_count)]
+        return {"lanes": lanes, "nodes": len(lanes), "began": feed.began or time.time(), "end": feed.end}
 
     def find_rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
         """Return the row of the round that has this message, which the sample of a busy cluster would leave out."""
@@ -213,7 +217,7 @@ class ClusterWatcher(threading.Thread):
         try:
             logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
             lines = [line.line for line in logs if mentions_round(line.line, number)]
-        except VotesyncError:  # the message is written all the same
+        except VotesyncError:  # the message is written anyway
             return []
         events = list(filter(None, map(LogReader().read, lines)))
         return self.chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))

@@ -96,14 +96,14 @@ def expect_status(page, cluster):
     until(agree, "the page to show what `status` says")
 
 
-def click_order(page, text):
+def click_action(page, text):
     with page.expect_response("**/act") as order:
         page.locator("#orders").get_by_text(text).click()
     assert order.value.ok, order.value.text()
 
 
 def heal(page, cluster):
-    click_order(page, "Heal")
+    click_action(page, "Heal")
     until(lambda: all(row.get("healthy") for row in cluster.status()), "the cluster to be whole")
     expect_status(page, cluster)
 
@@ -127,7 +127,7 @@ def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
 def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
     orders = []
     page.on("request", lambda request: orders.append(request) if request.url.endswith("/act") else None)
-    click_order(page, "Kill the leader")
+    click_action(page, "Kill the leader")
     expect_caption(page, "is down")
     page.locator("#orders").get_by_text("Kill the leader").press(" ")
     expect(page.locator("#play")).to_have_text("▶")
@@ -143,7 +143,7 @@ def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
 def test_a_line_across_links_cuts_them(page, cluster):
     expect_status(page, cluster)
     box = page.locator("#ring").bounding_box()
-    first, second, third = page.evaluate("votesync.ring.places")
+    first, second, third = page.evaluate("votesync.ring.positions")
     middle = [(first[0] + second[0] + third[0]) / 3, (first[1] + second[1] + third[1]) / 3]
     page.mouse.move(box["x"] + middle[0], box["y"] + middle[1])
     page.mouse.down()
@@ -160,7 +160,7 @@ def test_a_line_across_links_cuts_them(page, cluster):
 def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, cluster):
     expect_status(page, cluster)
     alone = page.locator("#ring .node.leading").get_attribute("data-node")
-    click_order(page, "Split the cluster")
+    click_action(page, "Split the cluster")
     write(page, "From the smaller side", alone)
     expect(page.locator("#waiting")).to_contain_text(f"waits at node {alone}")
     expect_caption(page, "and leads term")
@@ -189,7 +189,7 @@ def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, clu
 @pytest.mark.long
 def test_split_the_vote_kills_the_leader_on_slow_links_and_a_new_one_is_elected(page, cluster):
     """Whether the vote does split is chance, so that is not asserted."""
-    click_order(page, "Split the vote")
+    click_action(page, "Split the vote")
     expect_caption(page, "delay 300 ms")
     expect_caption(page, "and leads term")
     until(lambda: not any(row.get("faults") for row in cluster.status()), "fast links again")
@@ -238,7 +238,7 @@ def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
     expect(page.locator("#lesson p")).to_contain_text("A client sends a line")
     page.locator("#play").click()
     expect(page.locator("#lesson p")).to_contain_text("as soon as two of three nodes", timeout=PATIENCE)
-    assert any("for good" in caption for caption in page.evaluate("captions"))
+    assert any("is written to the file" in caption for caption in page.evaluate("captions"))
     page.get_by_role("button", name="End", exact=True).click()
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
 
@@ -271,7 +271,7 @@ def test_guests_write_and_follow_the_presenter_but_break_nothing(open_page, serv
 @pytest.mark.long
 def test_the_eighth_tab_of_a_browser_can_act_and_gets_updates(page, server, cluster):
     for _ in range(7):
-        page.evaluate("votesync.player.toggle(false)")  # it needs no processor meanwhile
+        page.evaluate("votesync.player.setPlaying(false)")  # it needs no processor meanwhile
         page = page.context.new_page()
         page.goto(server["url"])
         expect(page.locator("#orders")).to_be_visible(timeout=PATIENCE)
@@ -316,7 +316,7 @@ def test_the_page_follows_a_cluster_that_grows_loses_its_majority_and_is_removed
         assert cluster.output.read_bytes().count(b"Through a new node") == 1
         expect_status(page, cluster)
         run("kill", "majority")
-        expect_caption(page, "A majority takes three of five nodes, so nothing can be decided.")
+        expect_caption(page, "A majority needs three of five nodes, so nothing can be decided.")
         expect_status(page, cluster)
         run("down")
         expect(page.locator("#now")).to_have_text("cluster down", timeout=PATIENCE)

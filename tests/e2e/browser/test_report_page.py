@@ -53,7 +53,7 @@ def test_only_its_own_style_applies(browser, report):
 def test_page_plots_and_diagrams_follow_the_colour_scheme(open_page, report, scheme, colours):
     page = open_page(report.as_uri(), color_scheme=scheme)
     assert (style(page, "body", "background-color"), style(page, "body", "color")) == colours
-    assert style(page, ".diagram .paper", "fill") == colours[0]
+    assert style(page, ".diagram .background", "fill") == colours[0]
     line = style(page, "#plot-rate .rate", "stroke")
     assert line == {"light": "rgb(0, 114, 178)", "dark": "rgb(86, 180, 233)"}[scheme]
     assert style(page, "#plot-wait .wide svg text", "fill") not in {colours[0], "rgb(0, 0, 0)"}

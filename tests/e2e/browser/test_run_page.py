@@ -16,21 +16,21 @@ def shown(page: Page) -> str:
 
 
 def go_to(page: Page, index: int, share: float = 0.0) -> None:
-    """Stand still in a round, after this share of its film."""
+    """Stand still in a round, after this share of its animation."""
     page.evaluate(
-        "([index, share]) => { const round = votesync.run.rounds.find((one) => one.number === index);"
-        " votesync.player.goTo(round, share * votesync.filmOf(round).length); }",
+        "([index, share]) => { const round = votesync.run.rounds.find((round) => round.number === index);"
+        " votesync.player.goTo(round, share * votesync.animationOf(round).length); }",
         [index, share],
     )
     page.wait_for_function(
-        "([index]) => document.body.dataset.round === String(index) && !votesync.player.isAsked", arg=[index]
+        "([index]) => document.body.dataset.round === String(index) && !votesync.player.isFrameRequested", arg=[index]
     )
 
 
 DECIDED_FOR_MS = """() => {
-  const film = votesync.filmOf(votesync.run.rounds[0]);
-  const looks = Array.from({ length: film.length / 10 }, (_, step) => film.look(10 * step));
-  return 10 * looks.filter((look) => look.isDecided && !look.isWritten && (look.writer ?? look.nextWriter) === null).length;
+  const animation = votesync.animationOf(votesync.run.rounds[0]);
+  const snapshots = Array.from({ length: animation.length / 10 }, (_, step) => animation.snapshotAt(10 * step));
+  return 10 * snapshots.filter((s) => s.isDecided && !s.isWritten && (s.writer ?? s.nextWriter) === null).length;
 }"""
 
 
@@ -47,7 +47,7 @@ def test_a_round_is_told_from_its_ballot_to_the_file(open_page, made):
     assert page.evaluate(DECIDED_FOR_MS) >= 1500, "long enough to be read at normal speed"
     writers = sentences[-4:-1]
     assert writers == ["Only node 1 may write now.", "Only node 0 may write now.", "Only node 3 may write now."]
-    assert sentences[-1] == "Round 2 is in the file, for good."
+    assert sentences[-1] == "Round 2 is written to the file."
 
 
 def test_the_file_grows_as_each_writer_has_written(open_page, made):
@@ -139,7 +139,7 @@ def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_p
     page = open_page(make_page(tmp_path, story(), "--clients").as_uri())
     assert page.evaluate("votesync.run.lanes.length") == 10
     go_to(page, 2)
-    assert page.evaluate("votesync.player.look.flying.some((arrow) => arrow.kind === 'send')")
+    assert page.evaluate("votesync.player.snapshot.inFlight.some((arrow) => arrow.kind === 'send')")
 
 
 def test_text_of_others_stays_text(open_page, tmp_path):
@@ -197,7 +197,9 @@ def test_no_label_collides_on_a_projector_or_a_phone(open_page, tmp_path, nodes)
 def test_a_click_on_a_message_in_flight_shows_what_it_carries(open_page, made):
     page = open_page(made.as_uri())
     go_to(page, 2)
-    page.evaluate("() => { const { player, filmOf } = votesync; player.show(player.scene, filmOf(player.scene).steps[1]); }")
+    page.evaluate(
+        "() => { const { player } = votesync; player.show(player.scene, votesync.animationOf(player.scene).steps[1]); }"
+    )
     page.locator("#ring .flight .ballot:visible").last.click()
     expect(page.locator("#tip")).to_contain_text("Ballot (AppendEntries)")
     expect(page.locator("#tip")).to_contain_text("Term 1, round 2, three messages")
@@ -214,7 +216,7 @@ CONTRAST = """
     return (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
   }
 """
-PLACES = """
+POSITIONS = """
   [...document.querySelectorAll('#ring > g:last-child > g')].filter((dot) => dot.style.display !== 'none')
     .map((dot) => dot.getAttribute('transform')).join()
 """
@@ -223,11 +225,11 @@ PLACES = """
 def test_nothing_travels_where_motion_is_unwanted(open_page, made):
     page = open_page(made.as_uri(), reduced_motion="reduce")
     go_to(page, 2, 0.3)
-    page.wait_for_function(f"() => {PLACES.strip()} !== ''")
-    first = page.evaluate(f"[{PLACES.strip()}, votesync.player.look.flying.length]")
-    page.evaluate("votesync.player.ms += 30; votesync.player.ask()")
+    page.wait_for_function(f"() => {POSITIONS.strip()} !== ''")
+    first = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.snapshot.inFlight.length]")
+    page.evaluate("votesync.player.ms += 30; votesync.player.requestFrame()")
     page.wait_for_function("() => Number(document.body.dataset.ms) === Math.round(votesync.player.ms)")
-    second = page.evaluate(f"[{PLACES.strip()}, votesync.player.look.flying.length]")
+    second = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.snapshot.inFlight.length]")
     assert first == second
 
 

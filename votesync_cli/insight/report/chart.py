@@ -1,4 +1,4 @@
-"""Charts as SVG: axes with round ticks, lines, steps, bars, marks, a legend. `report.css` colours their classes. Pure."""
+"""Charts as SVG: axes with round ticks, lines, steps, bars, markers, a legend. `report.css` colors their classes. Pure."""
 
 from __future__ import annotations
 
@@ -10,10 +10,19 @@ from typing import NamedTuple
 
 from votesync_cli.votes.text import round_duration, round_numbers
 
-LEFT, RIGHT, BOTTOM, ROW = 64, 16, 38, 15  # pixels around the axes, and of a row of text above them
-LETTER = 6.4  # pixels per letter, roughly
-DOT, TRIANGLE, STROKE = "m-2.5 0a2.5 2.5 0 1 0 5 0a2.5 2.5 0 1 0-5 0", "m0-3.5l3.5 6h-7z", "m-.5-5h1v10h-1z"
+# In pixels:
+LEFT = 64
+RIGHT = 16
+BOTTOM = 38
+ROW = 15  # the height of a row of text above the axes
+LETTER = 6.4  # the approximate width of a character
+
+# The shapes of markers, as SVG paths relative to their center:
+DOT = "m-2.5 0a2.5 2.5 0 1 0 5 0a2.5 2.5 0 1 0-5 0"
+TRIANGLE = "m0-3.5l3.5 6h-7z"
+STROKE = "m-.5-5h1v10h-1z"
 STAR = "m0-7l2 4.6 5 .5-3.7 3.3 1 4.9-4.3-2.5-4.3 2.5 1-4.9-3.7-3.3 5-.5z"
+_LEGEND_BAR = "m-9-5h18v10h-18z"
 
 
 class Scale(NamedTuple):
@@ -25,116 +34,137 @@ class Scale(NamedTuple):
     is_log: bool = False
 
     def share(self, value: float) -> float:
-        """The place of a value: 0 is the low end, 1 the high end. Values beyond an end are placed there."""
-        low, high = self.low, self.high
-        share = log(max(value, low) / low) / log(high / low) if self.is_log else (value - low) / (high - low)
+        """Return the position of a value, from 0 at the low end to 1 at the high end. Values beyond an end are clamped."""
+        if self.is_log:
+            share = log(max(value, self.low) / self.low) / log(self.high / self.low)
+        else:
+            share = (value - self.low) / (self.high - self.low)
         return min(1.0, max(0.0, share))
 
 
-def linear(high: float, most: int, unit: int = 1) -> Scale:
-    """From 0 to `high`, with up to `most` ticks after 0, whose labels are in units of `unit`."""
+def linear(high: float, max_ticks: int, unit: int = 1) -> Scale:
+    """Return a scale from 0 to `high` with up to `max_ticks` ticks after 0, whose labels are in units of `unit`."""
     high = max(1, high)
-    step = next(step for step in round_numbers() if step * most >= high)
+    step = next(step for step in round_numbers() if step * max_ticks >= high)
     return Scale(0, high, {tick: f"{tick / unit:,.10g}" for tick in range(0, int(high) + 1, step)})
 
 
-def durations(values: Iterable[int], most: int) -> Scale:
-    """A logarithmic axis for microseconds, with ticks at 1, 2 and 5 times a power of ten, or only at the powers if needed."""
+def durations(values: Iterable[int], max_ticks: int) -> Scale:
+    """Return a logarithmic scale for microseconds. It has ticks at 1, 2, 5, 10 …, or at powers of ten if those are too many."""
     ordered = sorted(max(1, value) for value in values)
     ticks: list[int] = []
     for number in round_numbers():
-        ticks = [*ticks, number] if number > ordered[0] else [number]
+        if number <= ordered[0]:
+            ticks.clear()  # the scale starts at the last round number below all values
+        ticks.append(number)
         if number > ordered[-1]:
             break
-    shown = ticks if len(ticks) <= most else [tick for tick in ticks if str(tick).startswith("1")]
+    shown = ticks
+    if len(ticks) > max_ticks:
+        shown = [tick for tick in ticks if str(tick).startswith("1")]
     return Scale(ticks[0], ticks[-1], {tick: round_duration(tick) for tick in shown}, is_log=True)
 
 
 def rows(names: Sequence[str]) -> Scale:
-    """One row for each name, from top to bottom. The first one reaches from -0.5 to 0.5."""
+    """Return a scale with one row for each name, from top to bottom. The first row reaches from -0.5 to 0.5."""
     return Scale(len(names) - 0.5, -0.5, dict(enumerate(names)))
 
 
 class Chart:
-    """A chart with axes of `high` pixels. Later shapes cover earlier ones; their `kind` is a class of the style sheet."""
+    """A chart whose axes are `height` pixels high. Later shapes cover earlier ones; their `kind` is a CSS class."""
 
-    def __init__(self, width: int, high: int, x: Scale, y: Scale, about: str, *, above: int = 0, left: int = LEFT) -> None:
-        """`about` explains the x axis. There is room for some rows of text `above` the axes, and for labels on the `left`."""
-        self._x, self._y, self._left = x, y, left
-        self._top, self._right = 10 + ROW * above, width - RIGHT
-        self._bottom = self._top + high
+    def __init__(self, width: int, height: int, x: Scale, y: Scale, x_label: str, *, above: int = 0, left: int = LEFT) -> None:
+        """Draw the axes. `above` is the number of text rows above them, `left` the pixels for the labels of the y axis."""
+        self._x = x
+        self._y = y
+        self._left = left
+        self._top = 10 + ROW * above
+        self._right = width - RIGHT
+        self._bottom = self._top + height
         self._parts: list[str] = []
         for tick, name in y.ticks.items():
-            self._path("grid", f"M{self._left} {self._down(tick)}H{self._right}")
-            self._text(self._left - 8, self._down(tick) + 4, name, ' text-anchor="end"')
+            self._add_path("grid", f"M{self._left} {self._pixel_y(tick)}H{self._right}")
+            self._add_text(self._left - 8, self._pixel_y(tick) + 4, name, ' text-anchor="end"')
         for tick, name in x.ticks.items():
-            self._path("grid", f"M{self._along(tick)} {self._top}V{self._bottom + 4}")
-            self._text(self._along(tick), self._bottom + 17, name, ' text-anchor="middle"')
-        self._text(self._left, self._bottom + 34, about)
+            self._add_path("grid", f"M{self._pixel_x(tick)} {self._top}V{self._bottom + 4}")
+            self._add_text(self._pixel_x(tick), self._bottom + 17, name, ' text-anchor="middle"')
+        self._add_text(self._left, self._bottom + 34, x_label)
 
-    def _along(self, value: float) -> float:
+    def _pixel_x(self, value: float) -> float:
         return round(self._left + self._x.share(value) * (self._right - self._left), 1)
 
-    def _down(self, value: float) -> float:
+    def _pixel_y(self, value: float) -> float:
         return round(self._bottom - self._y.share(value) * (self._bottom - self._top), 1)
 
-    def _at(self, point: tuple[float, float]) -> str:
-        return f"{self._along(point[0])} {self._down(point[1])}"
+    def _pixel_point(self, point: tuple[float, float]) -> str:
+        return f"{self._pixel_x(point[0])} {self._pixel_y(point[1])}"
 
-    def _path(self, kind: str, points: str, tip: str = "") -> None:
-        inside = f"<title>{escape(tip)}</title>" if tip else ""
-        self._parts.append(f'<path class="{kind}" d="{points}">{inside}</path>')
+    def _add_path(self, kind: str, points: str, tooltip: str = "") -> None:
+        content = f"<title>{escape(tooltip)}</title>" if tooltip else ""
+        self._parts.append(f'<path class="{kind}" d="{points}">{content}</path>')
 
-    def _text(self, x: float, y: float, text: str, more: str = "") -> None:
-        self._parts.append(f'<text x="{x:.5g}" y="{y:.5g}"{more}>{escape(text)}</text>')
+    def _add_text(self, x: float, y: float, text: str, attributes: str = "") -> None:
+        self._parts.append(f'<text x="{x:.5g}" y="{y:.5g}"{attributes}>{escape(text)}</text>')
 
-    def legend(self, *key: tuple[str, str, str]) -> None:
-        """In the first row of text. Each entry has a text, a kind, and the shape of its marks, or "" for bars."""
+    def legend(self, *entries: tuple[str, str, str]) -> None:
+        """Draw a legend in the first row of text. Each entry has a text, a kind, and a marker shape or "" for a bar."""
         x = 10.0
-        for text, kind, shape in key:
-            self._path(f"{kind} {'mark' if shape else 'bar'}", f"M{x:.5g} 10{shape or 'm-9-5h18v10h-18z'}")
-            self._text(x + 14, 14, text)
+        for text, kind, shape in entries:
+            form = "mark" if shape else "bar"
+            self._add_path(f"{kind} {form}", f"M{x:.5g} 10{shape or _LEGEND_BAR}")
+            self._add_text(x + 14, 14, text)
             x += 38 + LETTER * len(text)
 
     def notes(self, notes: Iterable[tuple[float, str, str]]) -> None:
-        """Write texts above values of the x axis, in ascending order. Texts for which two rows have no room are omitted."""
-        taken = [0.0, 0.0]
+        """Draw (x value, text, kind) notes above the axes, in ascending order. Notes that fit in neither row are omitted."""
+        row_ends = [0.0, 0.0]
         for value, text, kind in notes:
-            wide = LETTER * len(text)
-            x = min(self._along(value), self._right + RIGHT - wide)
-            row = next((row for row, end in enumerate(taken) if x >= end), None)
+            text_width = LETTER * len(text)
+            x = min(self._pixel_x(value), self._right + RIGHT - text_width)
+            row = next((row for row, end in enumerate(row_ends) if x >= end), None)
             if row is not None:
-                taken[row] = x + wide + LETTER
-                self._text(x, self._top - 10 - ROW * row, text, f' class="{kind}"')
+                row_ends[row] = x + text_width + LETTER
+                self._add_text(x, self._top - 10 - ROW * row, text, f' class="{kind}"')
 
     def rule(self, kind: str, x: float) -> None:
-        """A vertical line."""
-        self._path(f"{kind} line", f"M{self._along(x)} {self._top}V{self._bottom}")
+        """Draw a vertical line."""
+        self._add_path(f"{kind} line", f"M{self._pixel_x(x)} {self._top}V{self._bottom}")
 
-    def line(self, kind: str, points: Sequence[tuple[float, float] | None], mark: str) -> None:
-        """A line with marks, and with a gap at each None."""
-        path = (f"{'L' if before else 'M'}{self._at(point)}" for before, point in pairwise([None, *points]) if point)
-        self._path(f"{kind} line", "".join(path))
-        self.marks(kind, filter(None, points), mark)
+    def line(self, kind: str, points: Sequence[tuple[float, float] | None], marker: str) -> None:
+        """Draw a line with markers, and with a gap at each None."""
+        segments = []
+        for previous, point in pairwise([None, *points]):
+            if point:
+                command = "L" if previous else "M"
+                segments.append(command + self._pixel_point(point))
+        self._add_path(f"{kind} line", "".join(segments))
+        self.marks(kind, filter(None, points), marker)
 
-    def marks(self, kind: str, points: Iterable[tuple[float, float]], mark: str) -> None:
-        """A mark at each point."""
-        self._path(f"{kind} mark", "".join(f"M{self._at(point)}{mark}" for point in points))
+    def marks(self, kind: str, points: Iterable[tuple[float, float]], marker: str) -> None:
+        """Draw a marker at each point."""
+        self._add_path(f"{kind} mark", "".join(f"M{self._pixel_point(point)}{marker}" for point in points))
 
     def steps(self, kind: str, edges: Sequence[float], values: Sequence[float]) -> None:
-        """An area under steps. Each value reaches from one edge to the next."""
-        steps = (f"V{self._down(value)}H{self._along(end)}" for value, end in zip(values, edges[1:], strict=True))
-        self._path(f"{kind} area", f"M{self._along(edges[0])} {self._bottom}{''.join(steps)}V{self._bottom}")
+        """Draw the area under a step function. Each value reaches from one edge to the next."""
+        steps = (f"V{self._pixel_y(value)}H{self._pixel_x(end)}" for value, end in zip(values, edges[1:], strict=True))
+        self._add_path(f"{kind} area", f"M{self._pixel_x(edges[0])} {self._bottom}{''.join(steps)}V{self._bottom}")
 
-    def bar(self, kind: str, start: float, end: float, tip: str, row: float | None = None, high: float = 0.6) -> None:
-        """A bar in a row, or as high as the axes, and wide enough to be seen. Whoever points at it reads `tip`."""
-        left, right = self._along(start), self._along(end)
-        top, bottom = (self._top, self._bottom) if row is None else (self._down(row - high / 2), self._down(row + high / 2))
-        form = "band" if row is None else "bar"
-        self._path(f"{kind} {form}", f"M{left} {top}H{max(right, left + 1.5)}V{bottom}H{left}z", tip)
+    def bar(self, kind: str, start: float, end: float, tooltip: str, row: float | None = None, height: float = 0.6) -> None:
+        """Draw a bar in a row, or a band across all rows. It is always wide enough to be seen."""
+        left = self._pixel_x(start)
+        right = max(self._pixel_x(end), left + 1.5)
+        top: float = self._top
+        bottom: float = self._bottom
+        form = "band"
+        if row is not None:
+            top = self._pixel_y(row - height / 2)
+            bottom = self._pixel_y(row + height / 2)
+            form = "bar"
+        self._add_path(f"{kind} {form}", f"M{left} {top}H{right}V{bottom}H{left}z", tooltip)
 
     def svg(self, title: str, alt: str) -> str:
-        """The picture with its description."""
-        size, label = f"0 0 {self._right + RIGHT} {self._bottom + BOTTOM}", escape(f"{title}. {alt}")
+        """Return the chart as an SVG, with a title and a text alternative."""
+        size = f"0 0 {self._right + RIGHT} {self._bottom + BOTTOM}"
+        label = escape(f"{title}. {alt}")
         head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{size}" role="img" aria-label="{label}">'
         return "\n".join([f"{head}<title>{escape(title)}</title><desc>{escape(alt)}</desc>", *self._parts, "</svg>"])

@@ -36,7 +36,11 @@ class ClientStats(NamedTuple):
 
 @dataclass(slots=True)
 class Clients:
-    """All sessions. `acks` and `waits` are parallel; `sends` has the time of every message on the common axis."""
+    """The statistics of all sessions.
+
+    `acks` and `waits` are parallel. `sends` has the time of every message on the common axis. `wall_clock_messages` counts the
+    messages whose times were converted through the wall clock, because their client ran on another machine.
+    """
 
     rows: list[ClientStats] = field(default_factory=list)
     acks: array[int] = field(default_factory=lambda: array("q"))
@@ -53,41 +57,43 @@ class Clients:
 
 def clients(histories: Histories, base: int | None) -> Clients:
     """Summarize the histories. `base` is the start of the time axis, by default that of the first clock."""
-    out = Clients()
+    result = Clients()
     if base is None:
-        base = next((own.zeros[0][1] for own in histories.sessions.values() if own.zeros), 0)
-    for name, own in sorted(histories.sessions.items(), key=lambda item: session_key(item[0].decode(errors="replace"))):
-        shifts = [(index, onto_axis(zero, base)) for index, zero in own.zeros]
-        sends = out.sends[name] = _moved(own.invoked, shifts)
+        base = next((history.zeros[0][1] for history in histories.sessions.values() if history.zeros), 0)
+    for name, history in sorted(histories.sessions.items(), key=lambda item: session_key(item[0].decode(errors="replace"))):
+        shifts = [(index, onto_axis(zero, base)) for index, zero in history.zeros]
+        sends = _shift_times(history.invoked, shifts)
+        result.sends[name] = sends
         waits = array("q")
-        for place, (ack, sent) in enumerate(zip(_moved(own.acked, shifts), sends, strict=True)):
-            if own.acked[place] < NEVER - 1:  # acknowledged on the same clock
-                out.acks.append(ack)
+        for index, (ack, sent) in enumerate(zip(_shift_times(history.acked, shifts), sends, strict=True)):
+            if history.acked[index] < NEVER - 1:  # acknowledged on the same clock
+                result.acks.append(ack)
                 waits.append(max(0, ack - sent))
-        out.by_wall += len(own) if any(shift for _, shift in shifts) else 0
-        out.waits.extend(waits)
-        out.rows.append(_row(name.decode(errors="replace"), own, waits))
-    return out
+        if any(shift for _, shift in shifts):
+            result.by_wall += len(history)
+        result.waits.extend(waits)
+        result.rows.append(_summarize_session(name.decode(errors="replace"), history, waits))
+    return result
 
 
-def _moved(times: array[int], shifts: list[tuple[int, int]]) -> array[int]:
-    """Move times to the common axis."""
+def _shift_times(times: array[int], shifts: list[tuple[int, int]]) -> array[int]:
+    """Move times to the common axis. Each of `shifts` has the index from which it applies, and its microseconds."""
     if not any(shift for _, shift in shifts):
         return times
-    out = array("q", times)
-    ends = [index for index, _ in shifts[1:]] + [len(out)]
+    moved = array("q", times)
+    ends = [index for index, _ in shifts[1:]] + [len(moved)]
     for (start, shift), end in zip(shifts, ends, strict=True):
-        out[start:end] = array("q", [min(t + shift, NEVER) for t in out[start:end]])
-    return out
+        moved[start:end] = array("q", [min(t + shift, NEVER) for t in moved[start:end]])
+    return moved
 
 
-def _row(name: str, own: SessionHistory, waits: array[int]) -> ClientStats:
-    sent = len(own) - len(own.holes)
-    acked = len(own) - own.acked.count(NEVER)
+def _summarize_session(name: str, history: SessionHistory, waits: array[int]) -> ClientStats:
+    sent = len(history) - len(history.holes)
+    acked = len(history) - history.acked.count(NEVER)
     mean = sum(waits) / len(waits) if waits else None
-    return ClientStats(
-        name, sent, acked, len(own.failed), max(0, sent - acked - len(own.failed)), len(own.resends), spread(waits), mean
-    )
+    failed = len(history.failed)
+    unanswered = max(0, sent - acked - failed)
+    return ClientStats(name, sent, acked, failed, unanswered, len(history.resends), spread(waits), mean)
 
 
 # --- fairness ---
@@ -114,34 +120,37 @@ class Overtaking:
 
 
 def overtaking(order: Sequence[int], sent: Sequence[int], names: Sequence[str], unplaced: int = 0) -> Overtaking:
-    """Measure it. `order` has the client of each message in the file, as an index into `names`, and `sent` its time."""
-    leads: dict[int, list[int]] = {}
-    top, other, first = -NEVER, -NEVER, -1  # latest time so far, latest of another client, and whose the first is
+    """Measure overtaking. `order` has the client of each message in the file, as an index into `names`; `sent` has its time."""
+    amounts: dict[int, list[int]] = {}  # by client: by how much each of its overtaken messages was overtaken
+    latest = -NEVER  # the latest sending time so far
+    latest_client = -1  # the client that sent that message
+    latest_of_others = -NEVER  # the latest sending time of any other client
     for client, t in zip(order, sent, strict=True):
-        lead = (other if client == first else top) - t
-        if lead > 0:
-            leads.setdefault(client, []).append(lead)
-        if client == first:
-            top = max(top, t)
-        elif t > top:
-            top, other, first = t, top, client
-        elif t > other:
-            other = t
-    many = Counter(order)
-    clients = {
-        names[client]: Overtaken(count, len(leads.get(client, ())), spread(leads.get(client, ())))
-        for client, count in sorted(many.items())
-    }
-    every = [lead for amounts in leads.values() for lead in amounts]
-    return Overtaking(len(order), len(every), _pairs(order, sent), spread(every), clients, unplaced)
+        amount = (latest_of_others if client == latest_client else latest) - t
+        if amount > 0:
+            amounts.setdefault(client, []).append(amount)
+        if client == latest_client:
+            latest = max(latest, t)
+        elif t > latest:
+            latest_of_others = latest
+            latest = t
+            latest_client = client
+        elif t > latest_of_others:
+            latest_of_others = t
+    by_client = {}
+    for client, count in sorted(Counter(order).items()):
+        client_amounts = amounts.get(client, [])
+        by_client[names[client]] = Overtaken(count, len(client_amounts), spread(client_amounts))
+    all_amounts = [amount for client_amounts in amounts.values() for amount in client_amounts]
+    return Overtaking(len(order), len(all_amounts), _count_pairs(order, sent), spread(all_amounts), by_client, unplaced)
 
 
-def _pairs(order: Sequence[int], sent: Sequence[int]) -> int:
-    """Pairs in the wrong order, without those of the same client."""
-    own: dict[int, array[int]] = {}
+def _count_pairs(order: Sequence[int], sent: Sequence[int]) -> int:
+    """Count the pairs in the wrong order, without those of the same client."""
+    by_client: dict[int, array[int]] = {}
     for client, t in zip(order, sent, strict=True):
-        own.setdefault(client, array("q")).append(t)
-    return inversions(sent) - sum(map(inversions, own.values()))
+        by_client.setdefault(client, array("q")).append(t)
+    return inversions(sent) - sum(map(inversions, by_client.values()))
 
 
 @dataclass(slots=True)
@@ -160,11 +169,11 @@ class OrderReader:
     _blocks: Counter[bytes] = field(default_factory=Counter)
 
     def feed(self, batch: BlockBatch) -> None:
-        """Add blocks."""
+        """Add the next blocks of the file."""
         for session, time, text in zip(batch.sessions, batch.times, batch.texts, strict=True):
             client = self._clients.setdefault(session, len(self._clients))
             self._blocks[session] += 1
-            t = self._sent(session, self._blocks[session], time, text)
+            t = self._find_send_time(session, self._blocks[session], time, text)
             if t is None:
                 self.unplaced += 1
             else:
@@ -172,20 +181,23 @@ class OrderReader:
                 self.sent.append(t)
 
     def result(self) -> Overtaking:
-        """The measurement."""
+        """Measure the overtaking among the blocks that were added."""
         return overtaking(self.order, self.sent, [name.decode(errors="replace") for name in self._clients], self.unplaced)
 
-    def _sent(self, session: bytes, number: int, time: bytes, text: bytes) -> int | None:
+    def _find_send_time(self, session: bytes, number: int, time: bytes, text: bytes) -> int | None:
         if self.histories is None:
             return int(time) if session and time.isdigit() else None
-        own = self.histories.sessions.get(session)
-        index = _index(own, number, time, text) if own is not None and time.isdigit() else None
-        return None if own is None or index is None else self.sends[session][index]
+        history = self.histories.sessions.get(session)
+        if history is None or not time.isdigit():
+            return None
+        index = _find_message_index(history, number, time, text)
+        return None if index is None else self.sends[session][index]
 
 
-def _index(own: SessionHistory, number: int, time: bytes, text: bytes) -> int | None:
-    """Which message of the session a block is: the one with its number if the time matches, or else any that matches."""
-    index, stamp = number - own.first, int(time)
-    if 0 <= index < len(own) and own.times[index] == stamp:
+def _find_message_index(history: SessionHistory, number: int, time: bytes, text: bytes) -> int | None:
+    """Return the index of a block's message: the one with its number if the time matches, or else any that matches."""
+    index = number - history.first
+    stamp = int(time)
+    if 0 <= index < len(history) and history.times[index] == stamp:
         return index
-    return next(iter(own.find(stamp, text)), None)
+    return next(iter(history.find(stamp, text)), None)

@@ -1,11 +1,12 @@
-"""What happened between the rounds, and when something was broken. Pure."""
+"""The rows of the report's table of events, and the fault spans of its plots. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.insight.timeline.diagram import STATES, Band
+from votesync_cli.insight.fault_intervals import FaultInterval
+from votesync_cli.insight.timeline.diagram import STATES
 from votesync_cli.insight.timing import bursts
 from votesync_cli.votes.events import Event, Fault, Happening, Heal, Vote
 from votesync_cli.votes.recording import Deed
@@ -13,7 +14,7 @@ from votesync_cli.votes.text import nodes_text
 from votesync_cli.votes.wording import faults_phrase, fold, mood, sentence
 
 BREAKING = frozenset({"kill", "stop", "pause", "restart"})
-TOGETHER = 500_000  # microseconds between logs of the same event
+TOGETHER = 500_000  # the time within which several nodes log the same event
 
 
 class EventRow(NamedTuple):
@@ -33,64 +34,69 @@ class FaultSpan(NamedTuple):
     kind: str
     nodes: tuple[int, ...]
 
-    def text(self, nodes: int) -> str:
-        """`node 3 down`, `cut at nodes 0 and 2`, `cut at all nodes`."""
-        who = "all nodes" if len(self.nodes) == nodes > 2 else nodes_text(self.nodes)
-        return f"{who} {self.kind}" if self.kind in STATES else f"{self.kind} at {who}"
+    def text(self, node_count: int) -> str:
+        """Return a label such as `node 3 down`, `cut at nodes 0 and 2` or `cut at all nodes`."""
+        who = "all nodes" if len(self.nodes) == node_count > 2 else nodes_text(self.nodes)
+        if self.kind in STATES:
+            return f"{who} {self.kind}"
+        return f"{self.kind} at {who}"
 
 
-def by_hand(deeds: Iterable[Deed], base: int | None) -> Iterator[EventRow]:
-    """What people did to the nodes."""
-    for deed in deeds:
-        what = deed.what if deed.node is None else f"node {deed.node}"
-        yield EventRow(deed.at(base), deed.verb, "bad" if deed.verb in BREAKING else "good", f"{what}, manually")
+def by_hand(actions: Iterable[Deed], base: int | None) -> Iterator[EventRow]:
+    """Yield a row for each manual action, such as `votesync kill`."""
+    for action in actions:
+        what = action.what if action.node is None else f"node {action.node}"
+        yield EventRow(action.at(base), action.verb, "bad" if action.verb in BREAKING else "good", f"{what}, manually")
 
 
 def event_rows(logged: Iterable[Event]) -> list[EventRow]:
-    """All events worth telling. What several nodes log at about the same time is combined."""
-    out: list[EventRow] = []
-    for group in bursts(filter(_is_news, logged), TOGETHER):
-        out += _faults([event for event in group if isinstance(event, Fault | Heal)])
-        out += [
-            EventRow(vote.t, "refusal", "bad", f"node {vote.node} voted no on round {vote.round}: {vote.reason}")
-            for vote in group
-            if isinstance(vote, Vote)
-        ]
-        for folded in fold(event for event in group if isinstance(event, Happening) and not isinstance(event, Fault | Heal)):
-            one = folded.happening
-            out.append(EventRow(one.t, one.kind, mood(one), sentence(folded)))
-    return sorted(out, key=lambda news: news.t)
+    """Return a row for each notable event. What several nodes log at about the same time is combined."""
+    rows: list[EventRow] = []
+    for burst in bursts(filter(_is_notable, logged), TOGETHER):
+        rows += _fault_rows([event for event in burst if isinstance(event, Fault | Heal)])
+        for vote in burst:
+            if isinstance(vote, Vote):
+                text = f"node {vote.node} voted no on round {vote.round}: {vote.reason}"
+                rows.append(EventRow(vote.t, "refusal", "bad", text))
+        others = [event for event in burst if isinstance(event, Happening) and not isinstance(event, Fault | Heal)]
+        for folded in fold(others):
+            first = folded.happening
+            rows.append(EventRow(first.t, first.kind, mood(first), sentence(folded)))
+    return sorted(rows, key=lambda row: row.t)
 
 
-def _is_news(event: Event) -> bool:
-    return not event.ok if isinstance(event, Vote) else isinstance(event, Happening) and not event.is_minor
+def _is_notable(event: Event) -> bool:
+    if isinstance(event, Vote):
+        return not event.ok
+    return isinstance(event, Happening) and not event.is_minor
 
 
-def _faults(changes: Sequence[Fault | Heal]) -> Iterator[EventRow]:
-    """Combine the same fault at several nodes."""
-    same: dict[tuple[str, str], list[Fault | Heal]] = {}
+def _fault_rows(changes: Sequence[Fault | Heal]) -> Iterator[EventRow]:
+    """Yield one row for the same fault, or its healing, at several nodes."""
+    groups: dict[tuple[str, str], list[Fault | Heal]] = {}
     for event in changes:
-        same.setdefault((event.kind, event.fault), []).append(event)
-    for (kind, fault), alike in same.items():
-        first, nodes = alike[0], sorted({event.node for event in alike})
-        puts = [event for event in alike if isinstance(event, Fault) and event.node == first.node]
-        what = faults_phrase(puts)[1] if puts else f"{fault} healed"
+        groups.setdefault((event.kind, event.fault), []).append(event)
+    for (kind, fault), group in groups.items():
+        first = group[0]
+        nodes = sorted({event.node for event in group})
+        injected = [event for event in group if isinstance(event, Fault) and event.node == first.node]
+        what = faults_phrase(injected)[1] if injected else f"{fault} healed"
         yield EventRow(first.t, kind, mood(first), f"{nodes_text(nodes)}: {what}")
 
 
-def stretches(bands: Iterable[Band], nodes: Sequence[int]) -> list[FaultSpan]:
-    """Combine bands of one kind that begin and end at about the same time."""
-    out: list[FaultSpan] = []
-    for band in sorted(bands, key=lambda band: (band.kind, band.start)):
-        one = FaultSpan(band.start, band.end, band.kind, (nodes[band.lane],))
-        last = out[-1] if out else None
-        if last is not None and last.kind == one.kind and _are_one(last, one):
-            together = tuple(sorted({*last.nodes, *one.nodes}))
-            out[-1] = FaultSpan(last.start, max(last.end, one.end), last.kind, together)
+def merge_fault_intervals(intervals: Iterable[FaultInterval]) -> list[FaultSpan]:
+    """Combine the intervals of one kind that begin and end at about the same time."""
+    spans: list[FaultSpan] = []
+    for interval in sorted(intervals, key=lambda interval: (interval.kind, interval.start)):
+        if spans and _is_same_fault(spans[-1], interval):
+            last = spans[-1]
+            nodes = tuple(sorted({*last.nodes, interval.node}))
+            spans[-1] = FaultSpan(last.start, max(last.end, interval.end), last.kind, nodes)
         else:
-            out.append(one)
-    return sorted(out)
+            spans.append(FaultSpan(interval.start, interval.end, interval.kind, (interval.node,)))
+    return sorted(spans)
 
 
-def _are_one(one: FaultSpan, other: FaultSpan) -> bool:
-    return abs(one.start - other.start) <= TOGETHER and abs(one.end - other.end) <= TOGETHER
+def _is_same_fault(span: FaultSpan, interval: FaultInterval) -> bool:
+    is_simultaneous = abs(span.start - interval.start) <= TOGETHER and abs(span.end - interval.end) <= TOGETHER
+    return span.kind == interval.kind and is_simultaneous

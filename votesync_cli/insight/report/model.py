@@ -10,21 +10,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
+from votesync_cli.insight.fault_intervals import find_noticed_intervals
 from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, time_grid
 from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
-from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, stretches
+from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, merge_fault_intervals
 from votesync_cli.insight.report.moments import Highlight, draw_highlights, find_highlights
 from votesync_cli.insight.report.nodes import VoteStats
 from votesync_cli.insight.report.scan import RoundScan
 from votesync_cli.insight.report.story import run_story
-from votesync_cli.insight.timeline.diagram import Violation, whole_bands
+from votesync_cli.insight.timeline.diagram import Violation
 from votesync_cli.verify.verdict import Report
 from votesync_cli.votes.events import Leader, Start
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Deed, Recording, pauses
 
 NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
-LONGEST = 8  # times the busy time that the report covers at most
+LONGEST = 8  # the report covers at most this multiple of the busy time
 MARGIN = 0.1  # share of the busy time that is shown before and after it
 MISSING = {  # notes for the sections that lack evidence
     "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
@@ -47,7 +48,7 @@ class Material(NamedTuple):
 
 @dataclass(slots=True)
 class Curves:
-    """Time series, with a value for each part of `cut`. `rate` is in messages per second, measured as `rate_of` says."""
+    """Time series, with a value for each interval of `grid`. `rate` is in messages per second, taken from `rate_source`."""
 
     cut: Grid
     rate: list[float] = field(default_factory=list)
@@ -60,7 +61,7 @@ class Curves:
 class RunReport:
     """The report. `began` is its start in Unix seconds, if known; `busy` is the time in which messages were sent.
 
-    `order_by` names the source of the times in `order`.
+    `order_source` names the source of the times in `order`. `fairness_index` is Jain's index of the clients' mean waits.
     """
 
     title: str
@@ -102,121 +103,167 @@ class RunReport:
         return self.messages / span * 1e6 if span > 0 and self.messages else None
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """One object without the pictures."""
-        shown = {
-            item.name: _plain(getattr(self, item.name)) for item in fields(self) if item.name not in ("moments", "verdict")
-        }
-        shown["moments"] = [_plain(replace(moment, svg="")) | {"drawn": bool(moment.svg)} for moment in self.moments]
-        shown["verdict"] = list(self.verdict.to_json()) if self.verdict is not None else None
-        yield {"messages": self.messages, "rate": self.rate, **shown}
+        """Yield the report as one JSON object, without the diagrams."""
+        values = _to_json_value(replace(self, verdict=None))
+        del values["moments"], values["verdict"]
+        values["moments"] = [
+            _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.moments
+        ]
+        values["verdict"] = list(self.verdict.to_json()) if self.verdict is not None else None
+        yield {"messages": self.messages, "rate": self.rate, **values}
 
 
-def _plain(value: object) -> Any:
+# The released JSON keys of fields that have another name in Python.
+_JSON_KEYS: Mapping[type, Mapping[str, str]] = {
+    RunReport: {
+        "wait_histogram": "classes",
+        "round_duration": "took",
+        "fairness_index": "evenness",
+        "order_source": "order_by",
+        "fault_spans": "stretches",
+        "highlights": "moments",
+    },
+    Curves: {"grid": "cut", "rate_source": "rate_of", "round_durations": "took"},
+    Bucket: {"lower": "least", "upper": "below", "samples": "many"},
+    VoteStats: {"leaderships": "reigns"},
+    EventRow: {"severity": "mood"},
+}
+
+
+def _to_json_value(value: object) -> Any:
+    """Convert named tuples, dataclasses and containers to what `json` can encode."""
+    if isinstance(value, Spread):
+        return value.to_json()
+    keys = _JSON_KEYS.get(type(value), {})
     if isinstance(value, tuple) and hasattr(value, "_asdict"):
-        return {name: _plain(item) for name, item in value._asdict().items()}
+        return {keys.get(name, name): _to_json_value(item) for name, item in value._asdict().items()}
     if is_dataclass(value):
-        return {item.name: _plain(getattr(value, item.name)) for item in fields(value)}
+        return {keys.get(item.name, item.name): _to_json_value(getattr(value, item.name)) for item in fields(value)}
     if isinstance(value, Mapping):
-        return {str(key): _plain(item) for key, item in value.items()}
+        return {str(key): _to_json_value(item) for key, item in value.items()}
     if isinstance(value, list | tuple | array):
-        return [_plain(item) for item in value]
+        return [_to_json_value(item) for item in value]
     return value
 
 
-def build_report(title: str, material: Material, notes: tuple[str, ...]) -> RunReport:
-    """Compose the report."""
-    index, scan, deeds, people, verdict, violations, order = material
-    recording = index.read_outline()
-    seen = scan.stats
-    busy = _busy(seen, people or Clients()) or (recording.events[0].t if recording.events else 0,) * 2
-    zero, end = _shown(recording, busy)
-    highlights = find_highlights(seen.rounds, recording.events, scan.failures, violations)
+def build_report(title: str, evidence: Material, notes: tuple[str, ...]) -> RunReport:
+    """Compute the report from the evidence of a run."""
+    recording = evidence.votes.read_outline()
+    stats = evidence.scan.stats
+    client_stats = evidence.clients or Clients()
+    verdict = evidence.verdict
+    actions = evidence.deeds
     base = recording.base
-    ordered = sorted(people.waits) if people is not None else []
-    recording.paused = index.paused = pauses(deeds, base, end)
-    happened = sorted([*event_rows(recording.events), *by_hand(deeds, base)], key=lambda event: event.t)
-    broken = _faults(recording, busy[1])
-    has = {"file": verdict, "histories": people, "votes": recording.events}
+    busy = _find_busy_time(recording, stats, client_stats)
+    origin, end = _find_shown_time(recording, busy)
+    recording.paused = evidence.votes.paused = pauses(actions, base, end)
+
+    highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
+    highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
+    rows = sorted([*event_rows(recording.events), *by_hand(actions, base)], key=lambda row: row.t)
+    fault_spans = _find_fault_spans(recording, busy[1])
+    timed_actions = [(action.at(base), action) for action in actions]
+    waits = sorted(client_stats.waits)
+    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,
         verdict=verdict,
-        story=tuple(run_story(zero, busy, seen, people, broken, [(deed.at(base), deed) for deed in deeds], verdict)),
-        began=(base + zero) / 1e6 if base is not None else None,
-        policy=_policy(recording),
-        busy=(busy[0] - zero, busy[1] - zero),
-        curves=_curves(seen, people or Clients(), zero, end),
-        wait=spread(ordered),
-        classes=histogram(ordered),
-        quorum=spread(r.quorum_us for r in seen.rounds if r.quorum_us is not None),
-        took=spread(r.took for r in seen.rounds if r.state == "written"),
-        per_round=spread(r.messages for r in seen.rounds),
-        clients=people.rows if people is not None else None,
-        evenness=evenness([row.mean for row in people.rows if row.mean is not None]) if people is not None else None,
-        order=order,
-        order_by="" if order is None else "the histories" if people else "the file",
-        events=[event._replace(t=event.t - zero) for event in happened],
-        stretches=[s._replace(start=s.start - zero, end=s.end - zero) for s in broken],
-        moments=[replace(moment, start=moment.start - zero) for moment in draw_highlights(highlights, index, violations)],
-        missing={name: note for name, note in MISSING.items() if not has[name]},
+        story=tuple(run_story(origin, busy, stats, evidence.clients, fault_spans, timed_actions, verdict)),
+        began=(base + origin) / 1e6 if base is not None else None,
+        policy=_find_writer_policy(recording),
+        busy=(busy[0] - origin, busy[1] - origin),
+        curves=_compute_curves(stats, client_stats, origin, end),
+        wait=spread(waits),
+        classes=histogram(waits),
+        quorum=spread(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
+        took=spread(round_.took for round_ in stats.rounds if round_.state == "written"),
+        per_round=spread(round_.messages for round_ in stats.rounds),
+        clients=client_stats.rows if evidence.clients is not None else None,
+        evenness=evenness([row.mean for row in client_stats.rows if row.mean is not None]),
+        order=evidence.order,
+        order_by=_name_order_source(evidence),
+        events=[row._replace(t=row.t - origin) for row in rows],
+        stretches=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
+        moments=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
+        missing={name: note for name, note in MISSING.items() if not sources[name]},
         notes=notes,
-        votes=_from_zero(seen, zero),
+        votes=_shift_to_origin(stats, origin),
     )
 
 
-def _faults(recording: Recording, busy_until: int) -> list[FaultSpan]:
-    """When something was broken. Nodes that go down after everything else were removed by `votesync down`."""
-    last = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
-    return [span for span in stretches(whole_bands(recording), recording.nodes) if span.kind != "down" or span.start <= last]
+def _name_order_source(evidence: Material) -> str:
+    if evidence.order is None:
+        return ""
+    return "the histories" if evidence.clients else "the file"
 
 
-def _policy(recording: Recording) -> str:
-    """The writer policy that the nodes logged, or ""."""
+def _find_fault_spans(recording: Recording, busy_until: int) -> list[FaultSpan]:
+    """Return when something was broken. Nodes that go down after everything else were removed by `votesync down`."""
+    last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
+    spans = merge_fault_intervals(find_noticed_intervals(recording))
+    return [span for span in spans if span.kind != "down" or span.start <= last_activity]
+
+
+def _find_writer_policy(recording: Recording) -> str:
+    """Return the writer policy that the nodes logged, or an empty string."""
     return next((event.writer for event in recording.events if isinstance(event, Start)), "")
 
 
-def _busy(seen: VoteStats, people: Clients | None) -> tuple[int, int] | None:
-    """From the first message that was sent or proposed to the last one that was written or acknowledged."""
-    starts = [round_.start for round_ in seen.rounds[:1]]
-    ends = [max(round_.end for round_ in seen.rounds)] if seen.rounds else []
-    if people is not None:
-        starts += [people.first] if people.first is not None else []
-        ends += [max(people.acks)] if people.acks else []
-    return (min(starts), max([*starts, *ends])) if starts else None
+def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Clients) -> tuple[int, int]:
+    """Return the time from the first message that was sent or proposed to the last one that was written or acknowledged."""
+    starts = []
+    ends = []
+    if stats.rounds:
+        starts.append(stats.rounds[0].start)
+        ends.append(max(round_.end for round_ in stats.rounds))
+    if client_stats.first is not None:
+        starts.append(client_stats.first)
+    if client_stats.acks:
+        ends.append(max(client_stats.acks))
+    if not starts:
+        first_event = recording.events[0].t if recording.events else 0
+        return first_event, first_event
+    return min(starts), max([*starts, *ends])
 
 
-def _shown(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
-    """The time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
+def _find_shown_time(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
+    """Return the time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
     if not recording.events:
         return busy
-    first, last = recording.events[0].t, recording.events[-1].t
+    busy_start, busy_end = busy
+    busy_duration = busy_end - busy_start
     notable = [event.t for event in recording.events if event.kind in NOTABLE]
-    first, last = min(first, busy[0]), max(busy[1], max(notable, default=last))
-    if last - first <= LONGEST * (busy[1] - busy[0]) or busy[0] == busy[1]:
-        return first, last
-    room = int((busy[1] - busy[0]) * MARGIN)
-    return min(busy[0], max(first, busy[0] - room)), max(busy[1], min(last, busy[1] + room))
+    start = min(recording.events[0].t, busy_start)
+    end = max(busy_end, max(notable, default=recording.events[-1].t))
+    if end - start <= LONGEST * busy_duration or busy_duration == 0:
+        return start, end
+    margin = int(busy_duration * MARGIN)
+    return max(start, busy_start - margin), min(end, busy_end + margin)
 
 
-def _curves(seen: VoteStats, people: Clients, zero: int, end: int) -> Curves:
-    # With less than about three rounds per part, the curves would look like combs.
-    cut = time_grid(zero, end, max(10, min(PARTS, (len(seen.rounds) or len(people.acks)) // 3)))
-    out = Curves(cut._replace(start=0))
-    if people.acks:
-        waits = cut.split(zip(people.acks, people.waits, strict=True))
-        out.rate_of = "acknowledged, according to the clients' histories"
-        out.rate = [len(part) / cut.width * 1e6 for part in waits]
-        out.waits = list(map(spread, waits))
-    if done := [round_ for round_ in seen.rounds if round_.state in ("written", "decided")]:
-        out.rate_of = "written, according to the vote logs"
-        out.rate = [sum(part) / cut.width * 1e6 for part in cut.split((round_.end, round_.messages) for round_ in done)]
-        out.took = list(map(spread, cut.split((round_.end, round_.took) for round_ in done)))
-    return out
+def _compute_curves(stats: VoteStats, client_stats: Clients, origin: int, end: int) -> Curves:
+    # With fewer than about three rounds per interval, the curves would jump between zero and a peak.
+    sample_count = len(stats.rounds) or len(client_stats.acks)
+    grid = time_grid(origin, end, max(10, min(PARTS, sample_count // 3)))
+    curves = Curves(grid._replace(start=0))
+    if client_stats.acks:
+        waits = grid.split(zip(client_stats.acks, client_stats.waits, strict=True))
+        curves.rate_of = "acknowledged, according to the clients' histories"
+        curves.rate = [len(interval) / grid.width * 1e6 for interval in waits]
+        curves.waits = list(map(spread, waits))
+    if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
+        message_counts = grid.split((round_.end, round_.messages) for round_ in finished)
+        round_times = grid.split((round_.end, round_.took) for round_ in finished)
+        curves.rate_of = "written, according to the vote logs"
+        curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
+        curves.took = list(map(spread, round_times))
+    return curves
 
 
-def _from_zero(seen: VoteStats, zero: int) -> VoteStats:
-    return replace(
-        seen,
-        rounds=[r._replace(start=r.start - zero, end=r.end - zero) for r in seen.rounds],
-        reigns=[r._replace(start=r.start - zero, end=r.end - zero) for r in seen.reigns],
-    )
+def _shift_to_origin(stats: VoteStats, origin: int) -> VoteStats:
+    """Return a copy whose times count from the start of the report."""
+    shifted = replace(stats)
+    shifted.rounds = [round_._replace(start=round_.start - origin, end=round_.end - origin) for round_ in stats.rounds]
+    shifted.reigns = [period._replace(start=period.start - origin, end=period.end - origin) for period in stats.reigns]
+    return shifted

@@ -1,6 +1,6 @@
-"""Finds and draws interesting moments: broken rules, elections, stalled turns, rejected ballots, slow rounds. Pure.
+"""Finds and draws the highlights of a run: violations, elections, stalled turns, rejected ballots, slow rounds. Pure.
 
-A moment is a few consecutive rounds; overlapping ones are merged. Only the most interesting ones are drawn.
+A highlight is a few consecutive rounds; overlapping ones are merged. Only the most interesting ones are drawn.
 """
 
 from __future__ import annotations
@@ -11,26 +11,27 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import NamedTuple
 
+from votesync_cli.insight.elections import find_elections
 from votesync_cli.insight.report.nodes import RoundStats
 from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.insight.timeline.svg import svg
 from votesync_cli.insight.timing import replaced
-from votesync_cli.votes.events import Election, Event, Leader
+from votesync_cli.votes.events import Event
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.rounds import RoundTrace
 from votesync_cli.votes.text import duration
 from votesync_cli.votes.wording import phrase
 
-DRAWN = 10  # pictures at most
-SLOWEST = 3  # rounds
-WIDEST = 4  # rounds in one picture after merging
-MOST_EVENTS = 1200  # in one legible picture
-PICTURES = 1_000_000  # bytes of all pictures
+DRAWN = 10
+SLOWEST = 3  # the number of slowest rounds that are highlights
+WIDEST = 4  # rounds in one diagram after merging
+MOST_EVENTS = 1200  # a diagram with more is not legible
+PICTURES = 1_000_000  # of all diagrams together
 KINDS = ("violation", "election", "replaced", "stall", "refusal", "slow")  # by priority
 
 
 class Reason(NamedTuple):
-    """Why a moment is interesting; `kind` is one of KINDS."""
+    """Why some rounds are a highlight. `kind` is one of `REASON_KINDS`."""
 
     kind: str
     text: str
@@ -57,108 +58,133 @@ class Highlight:
 
     @property
     def name(self) -> str:
-        """`round 4`, `rounds 4 to 6`, `round 9 to the end`."""
+        """A name such as `round 4`, `rounds 4 to 6` or `round 9 to the end`."""
         if self.last is None:
             return f"round {self.first} to the end"
-        return f"round {self.first}" if self.first == self.last else f"rounds {self.first} to {self.last}"
+        if self.first == self.last:
+            return f"round {self.first}"
+        return f"rounds {self.first} to {self.last}"
+
+
+@dataclass(slots=True)
+class _RoundRange:
+    """A highlight that is being built. `first` and `last` are indices into the rounds, which are sorted by start."""
+
+    first: int
+    last: int
+    reasons: list[Reason]
+
+    def can_absorb(self, other: _RoundRange) -> bool:
+        """Return whether a later range overlaps this one, and would not make it too wide."""
+        if other.first > self.last:
+            return False
+        return other.last <= self.last or other.last - self.first < WIDEST
 
 
 def find_highlights(
-    rounds: Sequence[RoundStats], events: Iterable[Event], failures: Iterable[tuple[int, Reason]], broken: Iterable[Violation]
+    rounds: Sequence[RoundStats],
+    events: Iterable[Event],
+    failures: Iterable[tuple[int, Reason]],
+    violations: Iterable[Violation],
 ) -> list[Highlight]:
-    """Find the moments, in the order of time. `failures` has what `find_failures` found, with the numbers of the rounds."""
+    """Return the highlights in the order of time. `failures` has what `find_failures` found, with the round numbers."""
     ordered = sorted(rounds, key=attrgetter("start"))
-    place = {round_.round: number for number, round_ in enumerate(ordered)}
-    wanted = [*_elections(ordered, events)]
-    wanted += [(place[of], place[of], reason) for of, reason in _reasons(ordered, failures, broken) if of in place]
-    joined: list[tuple[int, int, list[Reason]]] = []
-    for a, b, reason in sorted(wanted, key=lambda item: (item[0], item[1])):
-        if joined and a <= joined[-1][1] and (b <= joined[-1][1] or b - joined[-1][0] < WIDEST):
-            start, end, reasons = joined[-1]
-            joined[-1] = (start, max(b, end), [*reasons, reason])
+    indices = {round_.round: index for index, round_ in enumerate(ordered)}
+    ranges = list(_find_election_ranges(ordered, events))
+    for number, reason in _list_reasons(ordered, failures, violations):
+        if number in indices:
+            ranges.append(_RoundRange(indices[number], indices[number], [reason]))
+    merged: list[_RoundRange] = []
+    for current in sorted(ranges, key=lambda item: (item.first, item.last)):
+        if merged and merged[-1].can_absorb(current):
+            merged[-1].last = max(merged[-1].last, current.last)
+            merged[-1].reasons += current.reasons
         else:
-            joined.append((a, b, [reason]))
-    return [_moment(ordered, a, b, reasons) for a, b, reasons in joined]
+            merged.append(current)
+    return [_make_highlight(ordered, round_range) for round_range in merged]
 
 
-def _moment(rounds: Sequence[RoundStats], a: int, b: int, reasons: Iterable[Reason]) -> Highlight:
-    unique = sorted(dict.fromkeys(reasons), key=lambda reason: KINDS.index(reason.kind))
-    numbers = [round_.round for round_ in rounds[a : b + 1]]
-    return Highlight(min(numbers), max(numbers) if b < len(rounds) else None, tuple(unique), rounds[a].start)
+def _make_highlight(rounds: Sequence[RoundStats], round_range: _RoundRange) -> Highlight:
+    reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: KINDS.index(reason.kind))
+    numbers = [round_.round for round_ in rounds[round_range.first : round_range.last + 1]]
+    last = max(numbers) if round_range.last < len(rounds) else None
+    return Highlight(min(numbers), last, tuple(reasons), rounds[round_range.first].start)
 
 
-def _reasons(
-    rounds: Sequence[RoundStats], failures: Iterable[tuple[int, Reason]], broken: Iterable[Violation]
+def _list_reasons(
+    rounds: Sequence[RoundStats], failures: Iterable[tuple[int, Reason]], violations: Iterable[Violation]
 ) -> Iterator[tuple[int, Reason]]:
-    for violation in broken:
+    """Yield each reason that concerns a single round, with the number of that round."""
+    for violation in violations:
         if violation.round is not None:
             yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
     yield from failures
-    slow = sorted((round_ for round_ in rounds if round_.state in ("written", "decided")), key=lambda round_: -round_.took)
-    for rank, round_ in enumerate(slow[:SLOWEST] if len(slow) > 1 else slow):
+    finished = [round_ for round_ in rounds if round_.state in ("written", "decided")]
+    finished.sort(key=lambda round_: -round_.took)
+    for rank, round_ in enumerate(finished[:SLOWEST]):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
         yield round_.round, Reason("slow", f"{which}: {duration(round_.took)} from proposal to end")
 
 
 def find_failures(trace: RoundTrace) -> Iterator[Reason]:
-    """Return what went wrong in a round: stalled turns, votes against it, and proposals that were replaced."""
-    yield from (Reason("stall", phrase(stall)) for stall in trace.timeouts)
-    anew = [grant for grant in trace.grants if grant.attempt]
-    if anew and not trace.timeouts:
-        text = f"node {anew[0].node} granted the permission again: {anew[0].reason or 'no reason given'}"
-        yield Reason("stall", text)
-    yield from (Reason("refusal", f"node {vote.node} voted no: {vote.reason}") for vote in trace.votes if not vote.ok)
+    """Yield what went wrong in a round: stalled turns, votes against it, and proposals that were replaced."""
+    for stall in trace.timeouts:
+        yield Reason("stall", phrase(stall))
+    regrant = next((grant for grant in trace.grants if grant.attempt), None)
+    if regrant is not None and not trace.timeouts:
+        yield Reason("stall", f"node {regrant.node} granted the permission again: {regrant.reason or 'no reason given'}")
+    for vote in trace.votes:
+        if not vote.ok:
+            yield Reason("refusal", f"node {vote.node} voted no: {vote.reason}")
     for proposal in replaced(trace):
         yield Reason("replaced", f"what node {proposal.leader} proposed in term {proposal.term} was not decided")
 
 
-def _elections(rounds: Sequence[RoundStats], logged: Iterable[Event]) -> Iterator[tuple[int, int, Reason]]:
-    """Each election except the first, with the indices of the rounds before and after it."""
-    starts = [one.start for one in rounds]
-    stood: dict[int, int] = {}  # term -> when somebody first stood for it
-    first = True
-    for event in logged:
-        if isinstance(event, Election) and not event.pre:
-            stood.setdefault(event.term, event.t)
-        if not isinstance(event, Leader) or not rounds:
+def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event]) -> Iterator[_RoundRange]:
+    """Yield the rounds before and after each election that was won, except the first."""
+    if not rounds:
+        return
+    starts = [round_.start for round_ in rounds]
+    elections = find_elections(events)
+    wins = sorted((win for election in elections.values() for win in election.wins), key=attrgetter("t"))
+    for win in wins[1:]:
+        before = max(0, bisect_right(starts, elections[win.term].start) - 1)
+        after = max(before, bisect_left(starts, win.t))
+        while after < len(rounds) and rounds[after].took == 0:  # its end is not logged: include the next one
+            after += 1
+        yield _RoundRange(before, after, [Reason("election", f"node {win.node} was elected for term {win.term}")])
+
+
+# --- diagrams ---
+
+
+def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violations: Iterable[Violation]) -> list[Highlight]:
+    """Return the highlights, the most interesting ones with a diagram and the others with the reason why they have none."""
+    results = {highlight: highlight for highlight in highlights}
+    bytes_left = PICTURES
+    for position, highlight in enumerate(sorted(highlights, key=lambda highlight: (highlight.rank, highlight.start))):
+        if position >= DRAWN:
+            results[highlight] = replace(highlight, undrawn=f"only the {DRAWN} most interesting moments are drawn")
             continue
-        if not first:
-            before = max(0, bisect_right(starts, stood.get(event.term, event.t)) - 1)
-            after = max(before, bisect_left(starts, event.t))
-            while after < len(rounds) and rounds[after].took == 0:  # its end is not logged: include the next one
-                after += 1
-            yield before, after, Reason("election", f"node {event.node} was elected for term {event.term}")
-        first = False
-
-
-# --- pictures ---
-
-
-def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, broken: Iterable[Violation]) -> list[Highlight]:
-    """Draw the most interesting ones."""
-    out, room = dict(zip(highlights, highlights, strict=True)), PICTURES
-    for place, moment in enumerate(sorted(highlights, key=lambda moment: (moment.rank, moment.start))):
-        if place >= DRAWN:
-            out[moment] = replace(moment, undrawn=f"only the {DRAWN} most interesting moments are drawn")
-            continue
-        picture = _window(moment, votes, broken)
-        parts = svg(picture, f"Space-time diagram of {moment.name}", styled=False) if len(picture.marks) <= MOST_EVENTS else ()
-        text = "".join(parts)
-        if text and len(text) <= room:
-            room -= len(text)
-            out[moment] = replace(moment, svg=text)
+        diagram = _draw_highlight(highlight, votes, violations)
+        text = ""
+        if len(diagram.marks) <= MOST_EVENTS:
+            text = "".join(svg(diagram, f"Space-time diagram of {highlight.name}", styled=False))
+        if text and len(text) <= bytes_left:
+            bytes_left -= len(text)
+            results[highlight] = replace(highlight, svg=text)
         else:
-            out[moment] = replace(moment, undrawn=f"{len(picture.marks):,} events are too many for a diagram here")
-    return list(out.values())
+            results[highlight] = replace(highlight, undrawn=f"{len(diagram.marks):,} events are too many for a diagram here")
+    return list(results.values())
 
 
-def _window(moment: Highlight, votes: VoteLogIndex, broken: Iterable[Violation]) -> Timeline:
-    """The diagram of a moment."""
-    stop = votes.rounds.stop if moment.last is None else moment.last + 1
-    picture = draw_timeline(votes.read_rounds(range(moment.first, stop)), DiagramScope(moment.first, moment.last))
-    spells = {spell.round: spell for spell in picture.rounds}
-    for violation in broken:
-        if violation.round in spells:
-            spell = spells[violation.round]
-            picture.violations.append(violation._replace(start=spell.start, end=spell.end))
-    return picture
+def _draw_highlight(highlight: Highlight, votes: VoteLogIndex, violations: Iterable[Violation]) -> Timeline:
+    stop = votes.rounds.stop if highlight.last is None else highlight.last + 1
+    recording = votes.read_rounds(range(highlight.first, stop))
+    diagram = draw_timeline(recording, DiagramScope(highlight.first, highlight.last))
+    spans = {span.round: span for span in diagram.rounds}
+    for violation in violations:
+        if violation.round in spans:
+            span = spans[violation.round]
+            diagram.violations.append(violation._replace(start=span.start, end=span.end))
+    return diagram

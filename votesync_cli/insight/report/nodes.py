@@ -7,10 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from votesync_cli.insight.elections import find_elections
 from votesync_cli.insight.timing import holds, spell_of
-from votesync_cli.votes.events import Election, Event, Leader, PeerDown, Start, StepDown, Stop
+from votesync_cli.votes.events import Event, Leader, PeerDown, Start, StepDown, Stop
 from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.rounds import RoundState, RoundView
+from votesync_cli.votes.rounds import RoundState, RoundTrace, RoundView
 
 DIED = "the connection was lost"
 
@@ -67,7 +68,7 @@ class NodeStats:
 
 @dataclass(slots=True)
 class VoteStats:
-    """The statistics. `rounds` lacks those whose time is unknown, which `states` counts too."""
+    """The statistics of a run's votes. `rounds` lacks the rounds whose time is unknown; `states` counts those too."""
 
     rounds: list[RoundStats] = field(default_factory=list)
     nodes: list[NodeStats] = field(default_factory=list)
@@ -82,96 +83,128 @@ class VoteStats:
 
 def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> VoteStats:
     """Compute the statistics of a run from what happened between its rounds, and from its rounds, a window at a time."""
-    out = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
-    own = {row.node: row for row in out.nodes}
+    stats = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
+    by_node = {row.node: row for row in stats.nodes}
     for window in windows:
-        _add_rounds(out, own, window)
-    out.rounds.sort(key=lambda stats: (stats.start, stats.round))
-    out.reigns = list(find_reigns(outline.events))
-    _lead(out, own, outline.events)
-    return out
+        _add_rounds(stats, by_node, window)
+    stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
+    stats.reigns = list(find_reigns(outline.events))
+    _add_leadership(stats, by_node, outline.events)
+    return stats
 
 
-def _add_rounds(out: VoteStats, own: Mapping[int, NodeStats], recording: Recording) -> None:
+def _add_rounds(stats: VoteStats, by_node: Mapping[int, NodeStats], recording: Recording) -> None:
     for view in recording.rounds:
-        _count(view, own)
-        out.states[view.state] += 1
-        spell = spell_of(recording.traces[view.round]) if view.state != "replaced" else None
-        if spell is not None:
-            row = view.round, spell.start, spell.end, view.state, view.term, view.leader, view.count or 0, view.size or 0
-            refusals = sum(not vote.ok for vote in recording.traces[view.round].votes)
-            out.rounds.append(RoundStats(*row, view.quorum_us, view.attempts, view.stalls, refusals))
+        _count_votes_and_turns(view, by_node)
+        stats.states[view.state] += 1
+        if view.state != "replaced" and (row := _summarize_round(view, recording.traces[view.round])) is not None:
+            stats.rounds.append(row)
     for trace in recording.traces.values():
-        for held in holds(trace):
-            if held.writer in own:
-                own[held.writer].held += held.end - held.start
-        out.stalls += len(trace.timeouts)
+        for hold in holds(trace):
+            if hold.writer in by_node:
+                by_node[hold.writer].held += hold.end - hold.start
+        stats.stalls += len(trace.timeouts)
 
 
-def _count(view: RoundView, own: Mapping[int, NodeStats]) -> None:
+def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
+    """Return the statistics of a round, or None if its time is unknown."""
+    span = spell_of(trace)
+    if span is None:
+        return None
+    return RoundStats(
+        round=view.round,
+        start=span.start,
+        end=span.end,
+        state=view.state,
+        term=view.term,
+        leader=view.leader,
+        messages=view.count or 0,
+        size=view.size or 0,
+        quorum_us=view.quorum_us,
+        attempts=view.attempts,
+        stalls=view.stalls,
+        refusals=sum(1 for vote in trace.votes if not vote.ok),
+    )
+
+
+def _count_votes_and_turns(view: RoundView, by_node: Mapping[int, NodeStats]) -> None:
     for node, vote in view.votes.items():
-        row = own.get(node)
+        row = by_node.get(node)
         if row is None:
             continue
         if vote.kind == "no":
             row.no[vote.reason or "no"] += 1
-        else:
-            row.yes += vote.kind == "yes"
-            row.late += vote.kind == "late"
-            row.silent += vote.kind == "silent"
-    for turn in view.turns if view.state == "written" else ():
-        if turn.writer in own:
-            own[turn.writer].turns += 1
-            own[turn.writer].written += turn.end - turn.start
+        elif vote.kind == "yes":
+            row.yes += 1
+        elif vote.kind == "late":
+            row.late += 1
+        elif vote.kind == "silent":
+            row.silent += 1
+    if view.state != "written":
+        return
+    for turn in view.turns:
+        if turn.writer in by_node:
+            by_node[turn.writer].turns += 1
+            by_node[turn.writer].written += turn.end - turn.start
 
 
-def _lead(out: VoteStats, own: Mapping[int, NodeStats], logged: Sequence[Event]) -> None:
-    for reign in out.reigns:
-        own[reign.node].led += reign.end - reign.start
-        own[reign.node].terms += 1
-    for event in logged:
-        own[event.node].starts += isinstance(event, Start)
-        own[event.node].stood += isinstance(event, Election) and not event.pre
-        out.terms = max(out.terms, event.term)
-    out.elections = len(out.reigns)
-    if out.reigns:
-        out.span = logged[-1].t - out.reigns[0].start
-        over = out.reigns[0].start
-        for reign in out.reigns:
-            out.leaderless += max(0, reign.start - over)
-            over = max(over, reign.end)
-        out.leaderless += max(0, logged[-1].t - over)
+def _add_leadership(stats: VoteStats, by_node: Mapping[int, NodeStats], events: Sequence[Event]) -> None:
+    """Count starts, candidacies and terms, and the time with and without a leader."""
+    for event in events:
+        if isinstance(event, Start):
+            by_node[event.node].starts += 1
+        stats.terms = max(stats.terms, event.term)
+    for election in find_elections(events).values():
+        for candidacy in election.candidacies:
+            by_node[candidacy.node].stood += 1
+    periods = stats.reigns
+    stats.elections = len(periods)
+    if not periods:
+        return
+    stats.span = events[-1].t - periods[0].start
+    led_until = periods[0].start
+    for period in periods:
+        by_node[period.node].led += period.end - period.start
+        by_node[period.node].terms += 1
+        stats.leaderless += max(0, period.start - led_until)
+        led_until = max(led_until, period.end)
+    stats.leaderless += max(0, events[-1].t - led_until)
 
 
-def find_reigns(logged: Sequence[Event]) -> Iterator[Reign]:
-    """Who led when. A reign ends when the leader steps down, stops, is lost by another node, or is succeeded."""
-    leads: Leader | None = None
-    last = lost = 0  # the last event of the leader, and when it was first lost since
-    for event in logged:
-        why = _end_of(leads, event) if leads is not None else ""
-        if leads is not None and why:
-            gone = why == DIED or (lost > 0 and isinstance(event, Leader))
-            yield Reign(leads.node, leads.term, leads.t, (lost or last) if gone else event.t, DIED if gone else why)
-            leads = None
-        if isinstance(event, Leader) and (leads is None or event.term > leads.term):
-            leads, last, lost = event, event.t, 0
-        elif leads is not None and event.node == leads.node:
-            last, lost = event.t, 0
-        elif leads is not None and isinstance(event, PeerDown) and event.peer == leads.node:
-            lost = lost or event.t
-    if leads is not None:
-        yield Reign(leads.node, leads.term, leads.t, lost or logged[-1].t, DIED if lost else "the run ended")
+def find_reigns(events: Sequence[Event]) -> Iterator[Reign]:
+    """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
+    leader: Leader | None = None
+    last_seen = 0  # the time of the leader's last event
+    lost_at = 0  # when another node first reported it as lost since then, or 0
+    for event in events:
+        if leader is not None and (why := _find_end_reason(leader, event)):
+            if why == DIED or (lost_at > 0 and isinstance(event, Leader)):
+                yield Reign(leader.node, leader.term, leader.t, lost_at or last_seen, DIED)
+            else:
+                yield Reign(leader.node, leader.term, leader.t, event.t, why)
+            leader = None
+        if isinstance(event, Leader) and (leader is None or event.term > leader.term):
+            leader = event
+        if leader is None:
+            continue
+        if event.node == leader.node:
+            last_seen = event.t
+            lost_at = 0
+        elif isinstance(event, PeerDown) and event.peer == leader.node:
+            lost_at = lost_at or event.t
+    if leader is not None:
+        yield Reign(leader.node, leader.term, leader.t, lost_at or events[-1].t, DIED if lost_at else "the run ended")
 
 
-def _end_of(reign: Leader, event: Event) -> str:
-    """Why this event ends the reign, or ""."""
+def _find_end_reason(leader: Leader, event: Event) -> str:
+    """Return why this event ends the leadership, or an empty string if it does not."""
     match event:
-        case Leader() if event.term > reign.term:
+        case Leader() if event.term > leader.term:
             return f"node {event.node} was elected"
-        case StepDown(node=reign.node):
+        case StepDown(node=leader.node):
             return event.reason or "it stepped down"
-        case Stop(node=reign.node):
+        case Stop(node=leader.node):
             return "it stopped"
-        case Start(node=reign.node):
+        case Start(node=leader.node):
             return DIED
     return ""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import copy
+from typing import Any
 
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.model import RunReport
@@ -11,6 +12,7 @@ from votesync_cli.insight.report.moments import DRAWN
 from votesync_cli.insight.report.plots import Plot
 from votesync_cli.insight.timeline.page import policy_digest
 from votesync_cli.insight.timeline.svg import STYLE
+from votesync_cli.votes.text import round_duration
 
 
 def report_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
@@ -18,27 +20,52 @@ def report_html(model: RunReport, template: str, style: str, plots: Mapping[str,
     import jinja2  # slow to import
     from markupsafe import Markup
 
-    whole = f"{style}\n.diagram{{{STYLE}}}"
+    full_style = f"{style}\n.diagram{{{STYLE}}}"
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
     word, sentence = tables.headline(model)
     return environment.from_string(template).render(
         model=model,
-        tables=tables,
         word=word,
         sentence=sentence,
-        about=_about(model),
-        drawn=sum(bool(moment.svg) for moment in model.moments),
-        most_drawn=DRAWN,
-        undrawn=tables.moments(replace(model, moments=[moment for moment in model.moments if not moment.svg])),
+        subtitle=_build_subtitle(model),
+        facts=tables.facts(model),
+        tables=_build_tables(model),
         plots=plots,
+        rate_source=model.curves.rate_of,
+        interval=round_duration(model.curves.cut.width),
+        order_sentences=tables.order_sentences(model),
+        overtaking_definition=tables.definition(model),
+        highlights=model.moments,
+        max_drawn=DRAWN,
+        format_counterexample=tables.counterexample,
+        format_time=tables.at,
         svg=Markup,
-        style=Markup(whole),
-        digest=policy_digest(whole),
+        style=Markup(full_style),
+        digest=policy_digest(full_style),
     )
 
 
-def _about(model: RunReport) -> str:
-    shown = {fact.name: fact.value for fact in tables.facts(model)}
-    parts = [shown[name] for name in ("started",) if name in shown]
-    parts += [f"{shown[name]} {name}" for name in ("nodes", "clients", "messages", "rounds") if name in shown]
-    return " · ".join([*parts, *([f"active for {shown['active for']}"] if "active for" in shown else [])])
+def _build_tables(model: RunReport) -> dict[str, Any]:
+    undrawn = copy(model)
+    undrawn.moments = [highlight for highlight in model.moments if not highlight.svg]
+    return {
+        "rules": tables.rules(model),
+        "over_time": tables.over_time(model),
+        "histogram": tables.classes(model),
+        "nodes": tables.node_table(model),
+        "leaders": tables.reigns(model),
+        "events": tables.events(model),
+        "fairness": tables.fairness(model),
+        "undrawn": tables.moments(undrawn),
+    }
+
+
+def _build_subtitle(model: RunReport) -> str:
+    values = {fact.name: fact.value for fact in tables.facts(model)}
+    parts = []
+    if "started" in values:
+        parts.append(values["started"])
+    parts += [f"{values[name]} {name}" for name in ("nodes", "clients", "messages", "rounds") if name in values]
+    if "active for" in values:
+        parts.append(f"active for {values['active for']}")
+    return " · ".join(parts)

@@ -29,12 +29,12 @@ def scan_rounds(outline: Recording, windows: Iterable[Recording]) -> RoundScan:
     """Summarize the windows of a run. `outline` has what happened between the rounds."""
     scan = RoundScan()
 
-    def noting_details() -> Iterator[Recording]:
+    def record_details() -> Iterator[Recording]:
         for window in windows:
             for number, trace in window.traces.items():
                 scan.failures += [(number, reason) for reason in find_failures(trace)]
             scan.rounds_by_offset |= window.rounds_by_offset
             yield window
 
-    scan.stats = compute_vote_stats(outline, noting_details())
+    scan.stats = compute_vote_stats(outline, record_details())
     return scan

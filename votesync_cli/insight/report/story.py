@@ -1,4 +1,4 @@
-"""The run as a few sentences: who sent how much, what was broken, who led next, and whether anything was lost. Pure."""
+"""Summarizes a run in a few sentences: who sent how much, what failed, who led next, and whether anything was lost. Pure."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.votes.recording import Deed
 from votesync_cli.votes.text import nodes_text
 
-MOST = 5  # troubles that are told one by one
-SAME = 2_000_000  # microseconds after a deed in which others notice it
+MOST = 5  # further incidents are only counted
+SAME = 2_000_000  # the time after a manual action within which other nodes notice it
 DONE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "pause": "paused"}
 BENT = {
     "cut": "the links of {} were cut",
     "delay": "the links of {} were slow",
-    "rate": "the links of {} were narrow",
+    "rate": "the links of {} had limited bandwidth",
     "drop": "the links of {} lost messages",
-    "dup": "the links of {} doubled messages",
-    "reorder": "the links of {} mixed up messages",
-    "skew": "the clock of {} was set wrong",
+    "dup": "the links of {} duplicated messages",
+    "reorder": "the links of {} reordered messages",
+    "skew": "the clock of {} was skewed",
     "fsync": "the disk of {} was slow",
     "eio": "the disk of {} failed",
     "move": "{} turned clients away",
@@ -41,68 +41,73 @@ class Trouble(NamedTuple):
 
 
 def run_story(
-    zero: int,
+    origin: int,
     busy: tuple[int, int],
-    seen: VoteStats,
-    people: Clients | None,
-    broken: Iterable[FaultSpan],
-    deeds: Sequence[tuple[int, Deed]],
+    stats: VoteStats,
+    client_stats: Clients | None,
+    fault_spans: Iterable[FaultSpan],
+    actions: Sequence[tuple[int, Deed]],
     verdict: Report | None,
 ) -> Iterator[str]:
-    """The sentences. `deeds` have their times on the axis of the logs, and `zero` is the start of the report on it."""
-    yield from _begin(busy, seen, people)
-    troubles = sorted(_troubles(broken, deeds))
-    successors = {after.start: (before, after) for before, after in pairwise(seen.reigns)}
+    """Yield the sentences. The times of `actions` and `origin`, the start of the report, are on the axis of the logs."""
+    yield from _describe_load(busy, stats, client_stats)
+    incidents = sorted(_list_incidents(fault_spans, actions))
+    handovers = {after.start: (before, after) for before, after in pairwise(stats.reigns)}
     sentences = []
-    for trouble in reversed(troubles):  # an election follows from the last thing that befell the leader
-        text = f"{trouble.text} at {_seconds(trouble.start - zero)} s"
-        ended = [start for start, (before, _) in successors.items() if start >= trouble.start and before.node in trouble.nodes]
-        if ended:
-            _, leader = successors.pop(ended[0])
-            text += f", and node {leader.node} led {_seconds(ended[0] - trouble.start)} s later"
-        sentences.append((trouble.start, text))
-    for start, (_, leader) in successors.items():
-        sentences.append((start, f"node {leader.node} took the lead at {_seconds(start - zero)} s"))
+    for incident in reversed(incidents):  # an election is attributed to the last incident of the previous leader
+        text = f"{incident.text} at {_format_seconds(incident.start - origin)} s"
+        for start, (previous, leader) in handovers.items():
+            if start >= incident.start and previous.node in incident.nodes:
+                text += f", and node {leader.node} led {_format_seconds(start - incident.start)} s later"
+                del handovers[start]
+                break
+        sentences.append((incident.start, text))
+    for start, (_, leader) in handovers.items():
+        sentences.append((start, f"node {leader.node} took the lead at {_format_seconds(start - origin)} s"))
     for _, text in sorted(sentences)[:MOST]:
         yield f"{text[0].upper()}{text[1:]}."
     if len(sentences) > MOST:
         yield f"{len(sentences) - MOST:,} more such events followed."
-    elif not sentences and seen.reigns:
-        yield f"Node {seen.reigns[0].node} led all the time."
-    yield from _end(verdict)
+    elif not sentences and stats.reigns:
+        yield f"Node {stats.reigns[0].node} led all the time."
+    yield from _describe_verdict(verdict)
 
 
-def _begin(busy: tuple[int, int], seen: VoteStats, people: Clients | None) -> Iterator[str]:
-    """Who sent how much, and for how long."""
-    if people is not None and people.rows:
-        sent = plural(sum(row.sent for row in people.rows), "message")
-        to = f" to {plural(len(seen.nodes), 'node')}" if seen.nodes else ""
-        yield f"{plural(len(people.rows), 'client')} sent {sent}{to} in {_seconds(busy[1] - busy[0])} s."
+def _describe_load(busy: tuple[int, int], stats: VoteStats, client_stats: Clients | None) -> Iterator[str]:
+    """Yield a sentence on who sent how much, and for how long."""
+    if client_stats is not None and client_stats.rows:
+        sent = plural(sum(row.sent for row in client_stats.rows), "message")
+        recipients = f" to {plural(len(stats.nodes), 'node')}" if stats.nodes else ""
+        yield f"{plural(len(client_stats.rows), 'client')} sent {sent}{recipients} in {_format_seconds(busy[1] - busy[0])} s."
 
 
-def _troubles(stretches: Iterable[FaultSpan], deeds: Sequence[tuple[int, Deed]]) -> Iterator[Trouble]:
-    """What people did to nodes, and what the logs show beyond that."""
-    manual = [(t, deed.node) for t, deed in deeds if deed.verb in DONE]
-    for t, deed in deeds:
-        if deed.verb in DONE and deed.node is not None:
-            yield Trouble(t, f"node {deed.node} was {DONE[deed.verb]}", (deed.node,))
-    for one in stretches:
-        if one.kind not in STATES:
-            yield Trouble(one.start, BENT.get(one.kind, f"{one.kind} of {{}}").format(nodes_text(one.nodes)), one.nodes)
+def _list_incidents(fault_spans: Iterable[FaultSpan], actions: Sequence[tuple[int, Deed]]) -> Iterator[Trouble]:
+    """Yield the manual actions, and the faults and outages in the logs that those do not explain."""
+    manual = []
+    for t, action in actions:
+        if action.verb in DONE and action.node is not None:
+            manual.append((t, action.node))
+            yield Trouble(t, f"node {action.node} was {DONE[action.verb]}", (action.node,))
+    for span in fault_spans:
+        if span.kind not in STATES:
+            template = BENT.get(span.kind, "{} had a fault: " + span.kind)
+            yield Trouble(span.start, template.format(nodes_text(span.nodes)), span.nodes)
             continue
-        rest = tuple(node for node in one.nodes if not any(node == of and abs(one.start - t) < SAME for t, of in manual))
-        if rest:
-            yield Trouble(one.start, f"{nodes_text(rest)} {'was' if len(rest) == 1 else 'were'} {one.kind}", rest)
+        explained = {node for t, node in manual if abs(span.start - t) < SAME}
+        nodes = tuple(node for node in span.nodes if node not in explained)
+        if nodes:
+            was = "was" if len(nodes) == 1 else "were"
+            yield Trouble(span.start, f"{nodes_text(nodes)} {was} {span.kind}", nodes)
 
 
-def _end(verdict: Report | None) -> Iterator[str]:
+def _describe_verdict(verdict: Report | None) -> Iterator[str]:
     if verdict is None:
         return
     if verdict.failed:
         yield verdict.summary.text
-    elif any(one.rule == "no-loss" and one.status is Status.PASS for one in verdict.verdicts):
+    elif any(result.rule == "no-loss" and result.status is Status.PASS for result in verdict.verdicts):
         yield "Nothing was lost."
 
 
-def _seconds(us: int) -> str:
+def _format_seconds(us: int) -> str:
     return f"{us / 1e6:,.1f}".removesuffix(".0")

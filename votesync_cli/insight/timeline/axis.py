@@ -1,4 +1,4 @@
-"""Maps time to pixels in a picture without zoom: every event has room, and longer periods are longer. Pure.
+"""Maps time to pixels in a diagram without zoom, so that events do not overlap and longer periods stay longer. Pure.
 
 Rounds take milliseconds and are many milliseconds apart, so on a linear scale most of the picture would be empty. Here the
 distance between two events grows with the logarithm of the time, and idle time is shortened (`breaks`).
@@ -13,40 +13,48 @@ from math import log2
 
 LEAST = 4.0  # pixels between any two events
 DOUBLED = 8.0  # pixels added for twice the time
-SHORT = 80.0  # microseconds below which the time hardly matters
+SHORT = 80.0  # microseconds below which the time hardly affects the distance
 BETWEEN = 0.6  # the scale between rounds
 IDLE = 80.0  # pixels of a shortened idle period: the width of "170 ms idle"
 
 
 class Axis:
-    """Maps times to positions up to `length`, which is between `least` and `most`. `busy` periods are never shortened."""
+    """Maps times to positions from 0 to `length`, which stays within the given limits. `busy` periods are not shortened."""
 
     def __init__(
-        self, times: Sequence[int], busy: Sequence[tuple[int, int]] = (), least: float = 0.0, most: float = float("inf")
+        self,
+        times: Sequence[int],
+        busy: Sequence[tuple[int, int]] = (),
+        min_length: float = 0.0,
+        max_length: float = float("inf"),
     ) -> None:
         self._times = sorted(set(times)) or [0]
-        self._places = [0.0]
+        self._positions = [0.0]
         self.breaks: list[tuple[float, int]] = []  # the middle of each shortened period, and its microseconds
         busy = sorted(busy)
-        busy_until = list(accumulate((end for _, end in busy), max, initial=self._times[0]))  # of the first 0, 1, 2 … periods
+        # busy_until[n] is the latest end among the first n busy periods.
+        busy_until = list(accumulate((end for _, end in busy), max, initial=self._times[0]))
         for start, end in pairwise(self._times):
-            room = LEAST + DOUBLED * log2(1 + (end - start) / SHORT)
-            if busy_until[bisect_left(busy, (end, end))] <= start:
-                if room > IDLE:
-                    self.breaks.append((self._places[-1] + IDLE / 2, end - start))
-                room = IDLE if room > IDLE else room * BETWEEN
-            self._places.append(self._places[-1] + room)
-        natural = self._places[-1]
-        self.length = min(most, max(least, natural))
-        scale = self.length / natural if natural else 1.0
-        self._places = [place * scale for place in self._places]
-        self.breaks = [(place * scale, us) for place, us in self.breaks]
+            gap = LEAST + DOUBLED * log2(1 + (end - start) / SHORT)
+            is_idle = busy_until[bisect_left(busy, (end, end))] <= start
+            if is_idle and gap > IDLE:
+                self.breaks.append((self._positions[-1] + IDLE / 2, end - start))
+                gap = IDLE
+            elif is_idle:
+                gap *= BETWEEN
+            self._positions.append(self._positions[-1] + gap)
+        natural_length = self._positions[-1]
+        self.length = min(max_length, max(min_length, natural_length))
+        scale = self.length / natural_length if natural_length else 1.0
+        self._positions = [position * scale for position in self._positions]
+        self.breaks = [(position * scale, us) for position, us in self.breaks]
 
     def at(self, t: int) -> float:
-        """The position of a time."""
-        times, places = self._times, self._places
+        """Return the position of a time, interpolated between the two nearest known times."""
+        times = self._times
         if len(times) == 1:
             return 0.0
         right = min(max(1, bisect_left(times, t)), len(times) - 1)
-        a, b = times[right - 1], times[right]
-        return places[right - 1] + (t - a) / (b - a) * (places[right] - places[right - 1])
+        left = right - 1
+        share = (t - times[left]) / (times[right] - times[left])
+        return self._positions[left] + share * (self._positions[right] - self._positions[left])

@@ -13,7 +13,7 @@ from votesync_cli.votes.text import list_text, nodes_text
 _NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 _MAX_NAMED_LINKS = 3
 
-# What a process has become: in the singular, and in the plural.
+# The words for each process state, in the singular and in the plural.
 _PROCESS_WORDS = {
     "down": ("is down", "are down"),
     "paused": ("is frozen", "are frozen"),
@@ -62,7 +62,7 @@ def is_down(state: ClusterState) -> bool:
 
 
 def describe_outlook(state: ClusterState) -> str:
-    """Return a sentence on whether the cluster can decide anything; empty if all is well, or if it logs no votes."""
+    """Return a sentence on whether the cluster can decide rounds. It is empty if all is well, or if no votes are logged."""
     if is_down(state):
         return "The cluster is down."
     if all(node.term is None for node in state.nodes.values()) or not state.voters:
@@ -70,17 +70,21 @@ def describe_outlook(state: ClusterState) -> str:
     if state.has_majority is None:
         return "Whether a majority is left is unknown."
     if not state.has_majority:
-        return f"A majority takes {describe_share(state.majority, state)} nodes, so nothing can be decided."
+        return f"A majority needs {describe_share(state.majority, state)} nodes, so nothing can be decided."
     if not state.leaders:
-        return "" if _may_have_unknown_leader(state) else "Nothing is decided until a leader is elected."
+        if _may_have_unknown_leader(state):
+            return ""
+        return "Nothing is decided until a leader is elected."
     leader, *former = state.leaders
     if former:
-        return f"Node {former[0]} still thinks that it leads term {state.nodes[former[0]].term}, but it can decide nothing."
+        return (
+            f"Node {former[0]} still thinks that it leads term {state.nodes[former[0]].term}, but it cannot decide any rounds."
+        )
     if not can_decide(state):
         return f"Node {leader} still leads, but it cannot get a majority."
-    in_reach = [node for node in state.voters_in_reach(leader) if state.nodes[node].process == "running"]
-    if state.majority <= len(in_reach) < len(state.voters):
-        return f"{capitalize(describe_share(len(in_reach), state))} nodes are a majority, and go on."
+    reachable = [node for node in state.voters_in_reach(leader) if state.nodes[node].process == "running"]
+    if state.majority <= len(reachable) < len(state.voters):
+        return f"{capitalize(describe_share(len(reachable), state))} nodes are a majority, so the cluster keeps working."
     return ""
 
 
@@ -139,7 +143,7 @@ def _describe_links(before: ClusterState, after: ClusterState) -> Iterator[str]:
     # A node that is down has no faults, but it has them again after its start.
     healed = [link for link in old if link not in new and all(_process_in(after, node) != "down" for node in link)]
     if healed and not new:
-        yield "the network is whole again"
+        yield "the network is healed"
     elif healed:
         yield f"{_name_links(healed)} {'is' if len(healed) == 1 else 'are'} healed"
 
@@ -168,13 +172,13 @@ def _name_links(links: list[tuple[int, int]]) -> str:
 def _find_groups(state: ClusterState) -> list[list[int]]:
     """Return the groups of members between which no link is left."""
     cuts = state.cuts
-    rest = sorted({*state.voters, *state.learners})
+    remaining = sorted({*state.voters, *state.learners})
     groups = []
-    while rest:
-        group = [rest.pop(0)]
-        for node in group:  # it grows meanwhile
-            group += [other for other in rest if (node, other) not in cuts]
-            rest = [other for other in rest if other not in group]
+    while remaining:
+        group = [remaining.pop(0)]
+        for node in group:  # the group grows during the loop
+            group += [other for other in remaining if (node, other) not in cuts]
+            remaining = [other for other in remaining if other not in group]
         groups.append(sorted(group))
     return groups
 
@@ -218,6 +222,8 @@ def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) ->
             f"The leader overwrites the undecided {describe_rounds(rounds[0], rounds[-1])} of {nodes_text(nodes)}."
         )
     if nodes := sorted(caught_up):
-        subject = f"Node {nodes[0]} catches" if len(nodes) == 1 else f"Nodes {list_text(nodes)} catch"
+        subject = f"Node {nodes[0]} catches"
+        if len(nodes) > 1:
+            subject = f"Nodes {list_text(nodes)} catch"
         sentences.append(f"{subject} up with the leader's log.")
     return " ".join(sentences)

@@ -1,7 +1,7 @@
 """The diagram of nodes that log no votes: their clients, their faults, and the critical sections that they printed. Pure.
 
-Its rounds are those of the file. No log says when one was written, so it is drawn at the first critical section of its writer
-after its message was sent, or else at its acknowledgement.
+Its rounds are those of the file. No log says when a round was written, so it is drawn at the first critical section of its
+writer after its message was sent, or else at its acknowledgement.
 """
 
 from __future__ import annotations
@@ -18,34 +18,38 @@ from votesync_cli.votes.recording import Recording, Sent
 from votesync_cli.votes.sections import Section, find_overlaps
 
 OVERLAP_RULE = "one-writer"
-MAX_OVERLAPS = 50  # that are marked
+MAX_OVERLAPS = 50  # further overlaps are not drawn
 NO_SECTIONS = "These nodes log no votes. To see their critical sections, let them print ENTER and LEAVE (docs/NODES.md)."
 
 
 def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -> Timeline:
     """Draw the rounds of `scope`, always with the clients."""
-    every_round, round_of_section = _place_rounds(recording, run)
-    spells = [spell for spell in every_round if scope.has(spell.round)][-(scope.newest or 0) :]
-    numbers = {spell.round for spell in spells}
+    all_spans, round_of_section = _assign_times(recording, run)
+    spans = [span for span in all_spans if scope.has(span.round)]
+    if scope.newest:
+        spans = spans[-scope.newest :]
+    numbers = {span.round for span in spans}
     start = run.start
     end = run.end
-    if spells and spells[0] is not every_round[0]:
-        start = min([spells[0].start, *(sent.invoked for sent in recording.sent.values() if sent.round in numbers)])
-    if spells and spells[-1] is not every_round[-1]:
-        end = max(spell.end for spell in spells)
-    picture = draw_without_votes(recording, numbers, start, end)
-    picture.began = ((recording.base or 0) + start) / 1e6
-    picture.rounds = [spell._replace(start=spell.start - start, end=spell.end - start) for spell in spells]
+    if spans and spans[0] is not all_spans[0]:
+        start = min([spans[0].start, *(sent.invoked for sent in recording.sent.values() if sent.round in numbers)])
+    if spans and spans[-1] is not all_spans[-1]:
+        end = max(span.end for span in spans)
+    diagram = draw_without_votes(recording, numbers, start, end)
+    diagram.began = ((recording.base or 0) + start) / 1e6
+    diagram.rounds = [span._replace(start=span.start - start, end=span.end - start) for span in spans]
     sections = [section for section in run.sections if start <= section.start <= end]
-    picture.bars = [_bar(picture, section, round_of_section[section]) for section in sections]
-    picture.bands += _down_bands(picture, run, end)
-    _mark_overlaps(picture, sections, round_of_section)
-    picture.notes += run.error_notes + ([] if run.sections else [NO_SECTIONS])
-    return picture
+    diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
+    diagram.bands += _down_bands(diagram, run, end)
+    _add_overlaps(diagram, sections, round_of_section)
+    diagram.notes += run.error_notes
+    if not run.sections:
+        diagram.notes.append(NO_SECTIONS)
+    return diagram
 
 
 def messages_by_content(recording: Recording) -> dict[tuple[str, str, str], Sent]:
-    """Return the messages that were sent, by what `content_of` returns for their blocks."""
+    """Return the sent messages, keyed by their session, time and text."""
     return {(sent.session, str(sent.time), sent.text): sent for sent in recording.sent.values()}
 
 
@@ -54,13 +58,13 @@ def content_of(block: Block) -> tuple[str, str, str]:
     return block.session, block.time, block.text
 
 
-def _place_rounds(recording: Recording, run: CustomRun) -> tuple[list[Spell], dict[Section, int]]:
+def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[Spell], dict[Section, int]]:
     """Give each round of the file a time, and each section and each message in the recording a round."""
     messages = messages_by_content(recording)
     unused = defaultdict[int, deque[Section]](deque)
     for section in run.sections:
         unused[section.node].append(section)
-    spells: list[Spell] = []
+    spans: list[Spell] = []
     round_of_section: dict[Section, int] = {}
     for round_ in run.rounds:
         times = []
@@ -73,13 +77,13 @@ def _place_rounds(recording: Recording, run: CustomRun) -> tuple[list[Spell], di
                 times += [found.start, found.end]
             elif sent is not None:
                 times.append(sent.answered or sent.invoked)
-        previous = spells[-1].start if spells else run.start
+        previous = spans[-1].start if spans else run.start
         start = max(previous, min(times, default=previous))
-        spells.append(Spell(round_.ordinal, start, max([start, *times]), "written", None, len(round_.blocks)))
-    starts = [spell.start for spell in spells]
-    for section in run.sections:  # those in which nothing was written belong to the round before them
+        spans.append(Spell(round_.ordinal, start, max([start, *times]), "written", None, len(round_.blocks)))
+    starts = [span.start for span in spans]
+    for section in run.sections:  # a section in which nothing was written belongs to the round before it
         round_of_section.setdefault(section, max(1, bisect_right(starts, section.start)))
-    return spells, round_of_section
+    return spans, round_of_section
 
 
 def _take_section(sections: deque[Section], sent: Sent | None) -> Section | None:
@@ -88,28 +92,28 @@ def _take_section(sections: deque[Section], sent: Sent | None) -> Section | None
     return sections.popleft() if sections else None
 
 
-def _bar(picture: Timeline, section: Section, round_: int) -> Bar:
-    (lane,) = picture.lanes_of([section.node])
-    return Bar(lane, section.start - picture.zero, section.end - picture.zero, round_, 0, 0, 0, section.has_left)
+def _section_bar(diagram: Timeline, section: Section, round_: int) -> Bar:
+    (lane,) = diagram.lanes_of([section.node])
+    return Bar(lane, section.start - diagram.zero, section.end - diagram.zero, round_, 0, 0, 0, section.has_left)
 
 
-def _down_bands(picture: Timeline, run: CustomRun, end: int) -> list[Band]:
+def _down_bands(diagram: Timeline, run: CustomRun, end: int) -> list[Band]:
     bands = []
     for since, until, node in run.down:
-        if since <= end and until >= picture.zero and f"node {node}" in picture.lanes:
-            (lane,) = picture.lanes_of([node])
-            start = max(0, since - picture.zero)
+        if since <= end and until >= diagram.zero and f"node {node}" in diagram.lanes:
+            (lane,) = diagram.lanes_of([node])
+            start = max(0, since - diagram.zero)
             bands.append(
-                Band(lane, start, min(until, end) - picture.zero, "down", f"node {node} was down", (), until >= run.end)
+                Band(lane, start, min(until, end) - diagram.zero, "down", f"node {node} was down", (), until >= run.end)
             )
     return bands
 
 
-def _mark_overlaps(picture: Timeline, sections: Sequence[Section], round_of_section: Mapping[Section, int]) -> None:
+def _add_overlaps(diagram: Timeline, sections: Sequence[Section], round_of_section: Mapping[Section, int]) -> None:
     overlaps = find_overlaps(sections)
     for overlap in overlaps[:MAX_OVERLAPS]:
-        start = overlap.intruder.start - picture.zero
-        end = min(overlap.holder.end, overlap.intruder.end) - picture.zero
-        picture.violations.append(Violation(OVERLAP_RULE, start, end, round_of_section[overlap.intruder], overlap.text))
+        start = overlap.intruder.start - diagram.zero
+        end = min(overlap.holder.end, overlap.intruder.end) - diagram.zero
+        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_of_section[overlap.intruder], overlap.text))
     if len(overlaps) > MAX_OVERLAPS:
-        picture.notes.append(f"Only the first {MAX_OVERLAPS} of {len(overlaps):,} overlaps of critical sections are marked.")
+        diagram.notes.append(f"Only the first {MAX_OVERLAPS} of {len(overlaps):,} overlaps of critical sections are marked.")

@@ -1,13 +1,14 @@
-"""The state of the cluster at every moment, in the form that the page looks it up. Pure.
+"""The state of the cluster over time, in the form in which the page looks it up. Pure.
 
 A frame has everything except the last round of each log. That changes with every round, so it is kept as points of progress.
-Times are in microseconds after `zero`.
+Times are in microseconds after `origin`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline import captions
@@ -21,7 +22,7 @@ UNKNOWN = -1  # in place of a round
 
 
 class ProcessChange(NamedTuple):
-    """What was seen of a node from outside. `t` is on the axis of the events."""
+    """A change of a node's process, as seen from outside. `t` is on the axis of the events."""
 
     t: int
     node: int
@@ -29,14 +30,14 @@ class ProcessChange(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """The state from a time on, as the page gets it."""
+    """The state from time `t` on, in the form that the page receives."""
 
     t: int
     content: dict[str, Any]
 
 
 class Progress(NamedTuple):
-    """From a time on, the log of a node ends with this round."""
+    """From time `t` on, the log of a node ends with this round."""
 
     t: int
     node: int
@@ -64,14 +65,14 @@ class StateRows:
         return bool(self.frames or self.progress or self.timers)
 
     def extend(self, rows: StateRows, limit: int) -> None:
-        """Append later rows. Of a list that gets longer than the limit, forget the older half."""
+        """Append later rows. If a list exceeds its limit, drop its older half."""
         self.frames = _newer_half(self.frames + rows.frames, limit // 10)
         self.timers = _newer_half(self.timers + rows.timers, limit // 10)
         progress = self.progress + rows.progress
         if len(progress) > limit:
             kept = _newer_half(progress, limit)
             latest = {point.node: point.round for point in progress[: -len(kept)]}
-            progress = [*(Progress(kept[0].t, node, index) for node, index in latest.items()), *kept]
+            progress = [*(Progress(kept[0].t, node, round_number) for node, round_number in latest.items()), *kept]
         self.progress = progress
 
     def to_json(self) -> dict[str, Any]:
@@ -82,7 +83,8 @@ class StateRows:
             changed = {number: node for number, node in content["nodes"].items() if known.get(number) != node}
             frames.append([t, content | {"nodes": changed}])
             known = content["nodes"]
-        return {"frames": frames, "progress": [part for point in self.progress for part in point], "timers": self.timers}
+        flat_progress = list(chain.from_iterable(self.progress))
+        return {"frames": frames, "progress": flat_progress, "timers": self.timers}
 
 
 def _newer_half(rows: list[Any], limit: int) -> list[Any]:
@@ -90,20 +92,20 @@ def _newer_half(rows: list[Any], limit: int) -> list[Any]:
 
 
 class StateHistory:
-    """Takes events and process changes in the order of time.
+    """Builds the history from events and process changes, which are added in the order of time.
 
     With `shown_rounds`, progress is kept only around those rounds and before each frame. `max_moments` bounds the moments.
     """
 
     def __init__(
-        self, zero: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None, max_moments: int | None = None
+        self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None, max_moments: int | None = None
     ) -> None:
         self.state = ClusterState()  # as of the last frame
         self.finder = MomentFinder(max_moments)
         self.victories: dict[int, str] = {}  # a sentence for each term that has a leader
         self.now = 0
-        self.zero = zero
-        self._t: int | None = None  # `now` before it is limited to 0
+        self.zero = origin
+        self._step_time: int | None = None  # `now` before it is limited to 0
         self._shown_rounds = shown_rounds
         self._fold = ClusterFold(nodes)
         self._rows = StateRows()
@@ -114,11 +116,11 @@ class StateHistory:
         self._has_changed = False
 
     def add(self, item: Event | ProcessChange) -> None:
-        """Take the next item. One that comes late counts as of the time of the item before it."""
-        if self._t is None or item.t - self.zero > self._t:
+        """Add the next item. An item that arrives out of order gets the time of the item before it."""
+        if self._step_time is None or item.t - self.zero > self._step_time:
             self._finish_step()
-            self._t = item.t - self.zero
-            self.now = max(0, self._t)
+            self._step_time = item.t - self.zero
+            self.now = max(0, self._step_time)
         if isinstance(item, ProcessChange):
             self._has_changed |= self._fold.set_process(item.node, item.process)
             return
@@ -126,18 +128,18 @@ class StateHistory:
         self._touched.add(item.node)
         match item:
             case events.Ballot():
-                self.finder.on_ballot(self._t, item, self.state)
+                self.finder.on_ballot(self._step_time, item, self.state)
             case events.Vote():
-                self.finder.on_vote(self._t, item)
+                self.finder.on_vote(self._step_time, item)
             case events.Leader():
                 self.victories[item.term] = captions.describe_victory(item.node, item.term, len(item.votes), self._fold.state())
             case events.State(silent_us=int(silent), timeout_us=int(timeout)) if timeout > 0:
-                self._rows.timers.append(Timer(item.node, self._t - silent, self._t, timeout))
+                self._rows.timers.append(Timer(item.node, self._step_time - silent, self._step_time, timeout))
 
     def take(self) -> StateRows:
         """Return the rows that were not returned before."""
         self._finish_step()
-        self._keep_skipped()
+        self._flush_skipped()
         rows = self._rows
         self._rows = StateRows()
         return rows
@@ -147,15 +149,15 @@ class StateHistory:
         return self._fold.state()
 
     def _finish_step(self) -> None:
-        """Record the state after all items of one time. A node logs several events for one step, and has no state between."""
-        if self._t is None:
+        """Record the state after all items with the same time. A node logs several events for one atomic step."""
+        if self._step_time is None:
             return
         if self._has_changed:
-            self._add_frame(self._t)
+            self._add_frame(self._step_time)
         for node in sorted(self._touched):
             last = self._fold.last_round(node)
             if self._add_progress(node, UNKNOWN if last is None else last) and last is not None:
-                self.finder.on_progress(self._t, node, last, self._fold.decided)
+                self.finder.on_progress(self._step_time, node, last, self._fold.decided)
         self._add_progress(DECIDED, self._fold.decided)
         self._touched.clear()
         self._has_changed = False
@@ -168,25 +170,25 @@ class StateHistory:
         content = describe_frame(self.state)
         if content != self._content:
             self._content = content
-            self._keep_skipped()
+            self._flush_skipped()
             self._rows.frames.append(Frame(self.now, content))
 
     def _with_last_round(self, number: int, node: NodeState) -> NodeState:
         last = self._rounds.get(number, UNKNOWN)
         return replace(node, last=None if last == UNKNOWN else last)
 
-    def _add_progress(self, node: int, index: int) -> bool:
-        """Add a point if the round is a new one, and return whether it is."""
-        if self._rounds.get(node, UNKNOWN) == index:
+    def _add_progress(self, node: int, round_number: int) -> bool:
+        """Record the last round of a node's log. Return True if it changed."""
+        if self._rounds.get(node, UNKNOWN) == round_number:
             return False
-        self._rounds[node] = index
-        self._skipped[node] = Progress(self.now, node, index)
+        self._rounds[node] = round_number
+        self._skipped[node] = Progress(self.now, node, round_number)
         shown = self._shown_rounds
-        if self._has_changed or shown is None or any(index + offset in shown for offset in (-1, 0, 1)):
+        if self._has_changed or shown is None or any(round_number + offset in shown for offset in (-1, 0, 1)):
             self._rows.progress.append(self._skipped.pop(node))
         return True
 
-    def _keep_skipped(self) -> None:
+    def _flush_skipped(self) -> None:
         self._rows.progress.extend(self._skipped.values())
         self._skipped.clear()
 
@@ -216,4 +218,6 @@ def _describe_node(node: NodeState, fault: str) -> dict[str, Any]:
 
 def _list_shown_nodes(state: ClusterState) -> Sequence[int]:
     """Return the members, and a leader that is about to leave; all nodes if the members are unknown."""
-    return sorted({*state.voters, *state.learners, *state.leaders}) if state.voters else sorted(state.nodes)
+    if not state.voters:
+        return sorted(state.nodes)
+    return sorted({*state.voters, *state.learners, *state.leaders})

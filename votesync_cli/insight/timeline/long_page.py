@@ -1,6 +1,6 @@
-"""Produces the page's data for a long run piece by piece, from one window of rounds at a time. Pure.
+"""Produces the page's data for a long run in chunks, from one window of rounds at a time. Pure.
 
-The result is what `page.run_data` gives for the whole run, without ever holding all of its events.
+The result equals that of `page.build_page_data` for the whole run, but the run's events are never all in memory.
 """
 
 from __future__ import annotations
@@ -20,20 +20,19 @@ from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.events import AboutRound, Event, Leader
 from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import MOST_LOST
-from votesync_cli.votes.text import round_numbers
 
 _time_of = attrgetter("t")
 
 
 class LongPage:
-    """Takes the windows of a run in the order of their rounds. `picture` has the times of the rounds, but not their events."""
+    """Reads the windows of a run in the order of their rounds. `diagram` has the times of the rounds, but not their events."""
 
     def __init__(self, outline: Recording, rounds: range, file_rounds: Iterator[FileRound]) -> None:
         self.picture: Timeline = draw_timeline(outline)
         self.rounds_by_offset: dict[int, int] = {}
         self._end = outline.events[-1].t
         empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in outline.events)  # not logged
-        step = next(step for step in round_numbers() if len(rounds) - empty_rounds <= step * page.MOST_ROUNDS)
+        step = page.sampling_step(len(rounds) - empty_rounds)
         self._shown_rounds = range(rounds.start, rounds.stop, step)
         self._file_rounds = file_rounds
         # A proposal that was replaced may lie further in the file than the next window's first rounds.
@@ -53,7 +52,7 @@ class LongPage:
         drawn = live_picture(window, window.traces, self.picture.zero, self._end)
         self.picture.rounds += drawn.rounds
         if drawn.marks and drawn.marks[-1].t > self.picture.end:
-            self.picture.marks.append(drawn.marks[-1])  # so that the picture ends where the run does
+            self.picture.marks.append(drawn.marks[-1])  # so that the diagram ends where the run does
         return [row for row in page.round_rows(drawn, self._read_messages(offsets)) if row[0] in self._shown_rounds]
 
     def finish(self) -> StateHistory:
@@ -70,12 +69,13 @@ class LongPage:
         start = min(event.t for event in window.events if isinstance(event, AboutRound) and event.round in window.traces)
         self._replay(start)
         earlier = [event for event in self._waiting_events if isinstance(event, AboutRound)]
-        own = [
-            event
-            for event in window.events
-            if (event.round in window.traces if isinstance(event, AboutRound) else event.t >= self._replayed_until)
-        ]
-        self._waiting_events = list(heapq.merge(earlier, own, key=_time_of))
+        window_events = [event for event in window.events if self._is_needed(event, window)]
+        self._waiting_events = list(heapq.merge(earlier, window_events, key=_time_of))
+
+    def _is_needed(self, event: Event, window: Recording) -> bool:
+        if isinstance(event, AboutRound):
+            return event.round in window.traces
+        return event.t >= self._replayed_until
 
     def _replay(self, until: float) -> None:
         self._replayed_until = max(self._replayed_until, until)

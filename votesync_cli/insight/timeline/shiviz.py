@@ -14,46 +14,46 @@ from votesync_cli.insight.timeline.diagram import Mark, Timeline
 PARSER = r"(?<host>\S*) (?<clock>{.*})\n(?<event>.*)"
 
 
-def shiviz(picture: Timeline) -> Iterator[str]:
-    """The log, with two lines per event, in causal order.
+def shiviz(diagram: Timeline) -> Iterator[str]:
+    """Yield the log, with two lines per event, in causal order.
 
     The first line is the regular expression with which ShiViz parses the rest, the second an empty delimiter.
     """
     yield f"{PARSER}\n\n"
-    hosts = [lane.replace(" ", "_", 1) for lane in picture.lanes]
+    hosts = [lane.replace(" ", "_", 1) for lane in diagram.lanes]
     clocks: dict[int, dict[int, int]] = {}
-    now: list[dict[int, int]] = [{} for _ in hosts]
-    for number, causes in _in_causal_order(picture):
-        mark = picture.marks[number]
-        clock = now[mark.lane]
+    lane_clocks: list[dict[int, int]] = [{} for _ in hosts]
+    for index, causes in _in_causal_order(diagram):
+        point = diagram.marks[index]
+        clock = lane_clocks[point.lane]
         for cause in causes:
             for host, count in clocks[cause].items():
                 clock[host] = max(clock.get(host, 0), count)
-        clock[mark.lane] = clock.get(mark.lane, 0) + 1
-        clocks[number] = dict(clock)
+        clock[point.lane] = clock.get(point.lane, 0) + 1
+        clocks[index] = dict(clock)
         named = {hosts[host]: count for host, count in sorted(clock.items())}
-        yield f"{hosts[mark.lane]} {json.dumps(named)}\n{_event_text(mark)}\n"
+        yield f"{hosts[point.lane]} {json.dumps(named)}\n{_event_text(point)}\n"
 
 
-def _event_text(mark: Mark) -> str:
-    about = f" round {mark.round}" if mark.round is not None else ""
-    return f"{mark.kind}{about}: {mark.text}".replace("\n", " ")
+def _event_text(point: Mark) -> str:
+    round_text = f" round {point.round}" if point.round is not None else ""
+    return f"{point.kind}{round_text}: {point.text}".replace("\n", " ")
 
 
-def _in_causal_order(picture: Timeline) -> Iterator[tuple[int, Sequence[int]]]:
-    """Each mark and its causes on other lanes, which come before it."""
+def _in_causal_order(diagram: Timeline) -> Iterator[tuple[int, Sequence[int]]]:
+    """Yield the index of each point, after those of its causes on other lanes, together with these causes."""
     causes: dict[int, list[int]] = defaultdict(list)
-    for arrow in picture.arrows:
-        if arrow.cause >= 0 and arrow.effect >= 0 and picture.marks[arrow.cause].lane != picture.marks[arrow.effect].lane:
+    for arrow in diagram.arrows:
+        if arrow.cause >= 0 and arrow.effect >= 0 and diagram.marks[arrow.cause].lane != diagram.marks[arrow.effect].lane:
             causes[arrow.effect].append(arrow.cause)
-    lanes: list[deque[int]] = [deque() for _ in picture.lanes]
-    for number, mark in enumerate(picture.marks):
-        lanes[mark.lane].append(number)
+    lanes: list[deque[int]] = [deque() for _ in diagram.lanes]
+    for index, point in enumerate(diagram.marks):
+        lanes[point.lane].append(index)
     done: set[int] = set()
     while any(lanes):
         heads = [lane[0] for lane in lanes if lane]
         ready = [head for head in heads if all(cause in done for cause in causes[head])]
-        earliest = min(ready or heads, key=lambda head: (picture.marks[head].t, head))
-        lanes[picture.marks[earliest].lane].popleft()
+        earliest = min(ready or heads, key=lambda head: (diagram.marks[head].t, head))
+        lanes[diagram.marks[earliest].lane].popleft()
         done.add(earliest)
         yield earliest, [cause for cause in causes.pop(earliest, ()) if cause in done]

@@ -1,4 +1,4 @@
-"""Finds the moments in the changes of a cluster's state: one for each gesture, such as a partition or a heal. Pure."""
+"""Finds the page's moments in the changes of a cluster's state: one per action, such as a partition or a heal. Pure."""
 
 from __future__ import annotations
 
@@ -29,10 +29,12 @@ class StateMoment:
 
 
 @dataclass(slots=True)
-class _Gesture:
+class _ChangeGroup:
+    """Changes that belong to one action, such as cutting several links, with the state before the first of them."""
+
     moment: StateMoment
     before: ClusterState
-    is_harm: bool
+    is_failure: bool
 
 
 @dataclass(slots=True)
@@ -43,36 +45,36 @@ class _LogChanges:
 
 
 class MomentFinder:
-    """Is told how the state changes, in the order of time. The newest `moments` may still grow."""
+    """Collects moments from the changes of the state, in the order of time. The newest moments may still be extended."""
 
     def __init__(self, limit: int | None = None) -> None:
         self.moments: list[StateMoment] = []
         self._limit = limit
-        self._gesture: _Gesture | None = None
+        self._group: _ChangeGroup | None = None
         self._log_changes: _LogChanges | None = None
         self._stuck: tuple[StateMoment, int] | None = None  # with its first round
-        self._behind: set[int] = set()  # nodes that missed rounds, and are back
+        self._behind: set[int] = set()  # nodes that missed rounds and are reachable again
 
     def on_state(self, t: int, before: ClusterState, after: ClusterState) -> None:
         """Compare the states before and after a time."""
         if before.faults != after.faults or captions.changed_processes(before, after):
-            self._on_disturbance(t, before, after)
+            self._on_fault_or_recovery(t, before, after)
         for number, node in after.nodes.items():
             if dropped := _find_dropped(before.nodes.get(number), node):
                 self._log_changes_at(t, number).dropped[number] = dropped
                 self._describe_log_changes()
 
     def on_progress(self, t: int, node: int, last: int, decided: int) -> None:
-        """Note that the log of a node ends with another round."""
+        """Handle a change of the last round in a node's log."""
         if node in self._behind and last >= decided:
             self._behind.remove(node)
             self._log_changes_at(t, node).caught_up.add(node)
             self._describe_log_changes()
 
     def on_ballot(self, t: int, ballot: Ballot, state: ClusterState) -> None:
-        """Note a proposal. One that cannot get a majority is a moment."""
-        in_reach = len(state.voters_in_reach(ballot.node))
-        if in_reach >= state.majority or not state.voters:
+        """Handle a proposal. If it cannot get a majority, add a `stuck` moment."""
+        reachable = len(state.voters_in_reach(ballot.node))
+        if reachable >= state.majority or not state.voters:
             return
         if self._stuck is None or self._stuck[0].term != ballot.term or t - self._stuck[0].end > GESTURE_US:
             self._stuck = (self._add(StateMoment(t, t, "stuck", [ballot.node], term=ballot.term)), ballot.round)
@@ -80,11 +82,11 @@ class MomentFinder:
         moment.end = t
         moment.text = (
             f"Node {ballot.node} proposes {captions.describe_rounds(first, ballot.round)}, but reaches only"
-            f" {captions.describe_share(in_reach, state)} nodes. That is no majority, so the messages wait."
+            f" {captions.describe_share(reachable, state)} nodes. That is not a majority, so the messages wait."
         )
 
     def on_vote(self, t: int, vote: Vote) -> None:
-        """Note a vote, which may be on a round that is stuck."""
+        """Handle a vote. If it is on a stuck round, add it to that moment."""
         if self._stuck is None or not vote.ok:
             return
         moment, first = self._stuck
@@ -92,24 +94,24 @@ class MomentFinder:
             moment.votes.append((vote.node, t))
             moment.end = t
 
-    def _on_disturbance(self, t: int, before: ClusterState, after: ClusterState) -> None:
+    def _on_fault_or_recovery(self, t: int, before: ClusterState, after: ClusterState) -> None:
         changed = captions.changed_processes(before, after)
         if changed:
-            is_harm = any(after.nodes[node].process != "running" for node in changed)
+            is_failure = any(after.nodes[node].process != "running" for node in changed)
         else:
-            is_harm = len(after.faults) > len(before.faults)
-        gesture = self._gesture
-        if gesture is None or gesture.is_harm != is_harm or t - gesture.moment.end > GESTURE_US:
+            is_failure = len(after.faults) > len(before.faults)
+        group = self._group
+        if group is None or group.is_failure != is_failure or t - group.moment.end > GESTURE_US:
             if not captions.describe_change(before, after):
-                return  # the other end of a link has told of it already
-            gesture = _Gesture(self._add(StateMoment(t, t, "", [])), before, is_harm)
-            self._gesture = gesture
-        moment = gesture.moment
+                return  # the other end of the link has reported it already
+            group = _ChangeGroup(self._add(StateMoment(t, t, "", [])), before, is_failure)
+            self._group = group
+        moment = group.moment
         moment.end = t
-        moment.text = captions.describe_change(gesture.before, after) or moment.text
-        moment.nodes = captions.changed_processes(gesture.before, after)
-        moment.kind = _name_gesture([after.nodes[node].process for node in moment.nodes], is_harm=is_harm)
-        if not is_harm:
+        moment.text = captions.describe_change(group.before, after) or moment.text
+        moment.nodes = captions.changed_processes(group.before, after)
+        moment.kind = _classify_group([after.nodes[node].process for node in moment.nodes], is_failure=is_failure)
+        if not is_failure:
             self._behind.update(_find_behind(before))
 
     def _log_changes_at(self, t: int, node: int) -> _LogChanges:
@@ -132,16 +134,16 @@ class MomentFinder:
         return moment
 
 
-def _name_gesture(processes: list[str], *, is_harm: bool) -> str:
+def _classify_group(processes: list[str], *, is_failure: bool) -> str:
     if not processes:
-        return "fault" if is_harm else "heal"
-    if not is_harm:
+        return "fault" if is_failure else "heal"
+    if not is_failure:
         return "up"
     return "paused" if set(processes) == {"paused"} else "down"
 
 
 def _find_behind(state: ClusterState) -> list[int]:
-    """Return the nodes that lack decided rounds because they were away from the leader."""
+    """Return the nodes that lack decided rounds because they were down or cut off from the leader."""
     behind = []
     for number, node in state.nodes.items():
         is_away = node.process != "running" or [node.leader] != state.leaders[:1]

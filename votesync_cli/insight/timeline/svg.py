@@ -1,6 +1,6 @@
 """The diagram as an SVG: lanes from top to bottom, time from left to right, idle time shortened. Pure.
 
-Colours follow the light or dark scheme of the reader, and every kind also has its own shape or dashes.
+Colors follow the reader's light or dark scheme, and every kind also has its own shape or dashes.
 """
 
 from __future__ import annotations
@@ -14,28 +14,40 @@ from votesync_cli.insight.timeline.diagram import STATES, Arrow, Mark, Timeline
 from votesync_cli.insight.timing import turns_text
 from votesync_cli.votes.text import duration
 
-LEFT, TOP, LANE, FOOT = 96, 64, 72, 100
-LEAST, MOST = 720, 60_000  # pixels of time
-LETTER = 6.8  # pixels per letter, roughly
+# In pixels:
+LEFT_MARGIN = 96
+TOP_MARGIN = 64
+LANE_HEIGHT = 72
+FOOTER_HEIGHT = 100
+MIN_AXIS_LENGTH = 720
+MAX_AXIS_LENGTH = 60_000
+CHAR_WIDTH = 6.8  # the approximate width of a character
 
 STYLE = """
 text{font:12px system-ui,"Noto Sans",sans-serif;fill:#1b1f24}.soft{fill:#5d6670}.title{font-size:16px;font-weight:bold}
-.paper{fill:#fff}.lane{stroke:#9aa5b1}.hold{fill:#cc79a7}.round{fill:#0072b2;opacity:.06}.break{stroke:#5d6670;stroke-width:1.5}
+.background{fill:#fff}.lane{stroke:#9aa5b1}.hold{fill:#cc79a7}.round{fill:#0072b2;opacity:.06}.break{stroke:#5d6670;stroke-width:1.5}
 .ballot{stroke:#0072b2;fill:#0072b2}.vote{stroke:#00795a;fill:#00795a;stroke-dasharray:5 3}
 .late{stroke:#a86400;fill:#a86400;stroke-dasharray:1.5 3}.refusal{stroke:#b8430a;fill:#b8430a;stroke-dasharray:2 2}
 .grant{stroke:#a3457f;fill:#a3457f;stroke-width:2.2}.written{stroke:#5d6670;fill:#5d6670;stroke-dasharray:7 3}
 .election{stroke:#1a7fb5;fill:#1a7fb5}.client{stroke:#6b5b00;fill:#6b5b00}.bad{stroke:#b8430a;fill:#b8430a}
 .fault{fill:#d55e00;stroke:#d55e00;fill-opacity:.18}.down{fill:#8a929b;stroke:#8a929b;fill-opacity:.22;stroke-dasharray:2 4}
 .shape{stroke-dasharray:none;stroke-width:1}text.bad,text.election{stroke:#fff;stroke-width:4;paint-order:stroke}
-@media(prefers-color-scheme:dark){text{fill:#e8ecf0}.soft{fill:#9aa5b1}.paper{fill:#14171b}
+@media(prefers-color-scheme:dark){text{fill:#e8ecf0}.soft{fill:#9aa5b1}.background{fill:#14171b}
 .ballot{stroke:#56b4e9;fill:#56b4e9}.vote{stroke:#2fc795;fill:#2fc795}.late{stroke:#e69f00;fill:#e69f00}
 .refusal,.bad{stroke:#ff7a33;fill:#ff7a33}.grant{stroke:#e39ac3;fill:#e39ac3}.written{stroke:#9aa5b1;fill:#9aa5b1}
 .election{stroke:#8fd0f5;fill:#8fd0f5}.client{stroke:#f0e442;fill:#f0e442}
 text.bad,text.election{stroke:#14171b}}
 """
 # The CSS class of an arrow, where that is not its kind.
-_ARROWS = {"pass": "grant", "asks": "election", "elects": "election", "leads": "election", "send": "client", "ack": "client"}
-_LEGEND = (
+_ARROW_CLASSES = {
+    "pass": "grant",
+    "asks": "election",
+    "elects": "election",
+    "leads": "election",
+    "send": "client",
+    "ack": "client",
+}
+_ARROWS_LEGEND = (
     ("ballot", "ballot"),
     ("vote", "vote"),
     ("late", "late vote"),
@@ -68,161 +80,197 @@ _SHAPES: dict[str, tuple[str, str | None]] = {
     "ok": ("client", None),
 }
 _SHAPES |= dict.fromkeys(("step_down", "no_quorum", "fail", "refused", "peer_down"), _SHAPES["timeout"])
-_OTHER = ("written", None)
+_DEFAULT_SHAPE = ("written", None)
 
 
-def svg(picture: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
-    """Draw it. A page that includes STYLE itself does not need it `styled`."""
-    times = [mark.t for mark in picture.marks] + [spell.start for spell in picture.rounds] + [bar.end for bar in picture.bars]
-    times += [] if picture.has_votes else [bar.start for bar in picture.bars]
-    axis = Axis(times, [(spell.start, spell.end) for spell in picture.rounds], LEAST, MOST)
-    drawing, length = _SvgDiagram(picture, axis), round(LEFT + axis.length + 72)
-    height = TOP + LANE * len(picture.lanes) + FOOT
-    size = f'width="{length}" height="{height}"'
-    yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {length} {height}" role="img">\n'
-    yield f"<title>{escape(title)}</title>\n<desc>{escape(_described(picture))}</desc>\n"
-    yield f"<style>{STYLE}</style>\n" if styled else ""
-    yield f'<rect class="paper" {size}/>\n'
+def svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
+    """Yield the diagram as an SVG. A page that includes `STYLE` itself passes `styled=False`."""
+    times = [point.t for point in diagram.marks]
+    times += [span.start for span in diagram.rounds]
+    times += [bar.end for bar in diagram.bars]
+    if not diagram.has_votes:
+        times += [bar.start for bar in diagram.bars]
+    axis = Axis(times, [(span.start, span.end) for span in diagram.rounds], MIN_AXIS_LENGTH, MAX_AXIS_LENGTH)
+    drawing = _SvgDiagram(diagram, axis)
+    width = round(LEFT_MARGIN + axis.length + 72)
+    height = TOP_MARGIN + LANE_HEIGHT * len(diagram.lanes) + FOOTER_HEIGHT
+    size = f'width="{width}" height="{height}"'
+    yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width} {height}" role="img">\n'
+    yield f"<title>{escape(title)}</title>\n<desc>{escape(_describe(diagram))}</desc>\n"
+    if styled:
+        yield f"<style>{STYLE}</style>\n"
+    yield f'<rect class="background" {size}/>\n'
     yield f'<text class="title" x="16" y="26">{escape(title)}</text>\n'
-    yield from _legend(height, picture)
-    yield from drawing.rounds()
-    yield from drawing.lanes(length)
-    yield from drawing.bands()
-    yield from drawing.bars()
-    yield from map(drawing.arrow, picture.arrows)
-    yield from map(drawing.mark, picture.marks)
-    yield from drawing.violations()
+    yield from _legend(height, diagram)
+    yield from drawing.draw_rounds()
+    yield from drawing.draw_lanes(width)
+    yield from drawing.draw_bands()
+    yield from drawing.draw_bars()
+    yield from map(drawing.draw_arrow, diagram.arrows)
+    yield from map(drawing.draw_point, diagram.marks)
+    yield from drawing.draw_violations()
     yield "</svg>\n"
 
 
-def _described(picture: Timeline) -> str:
-    many = f"{len(picture.rounds)} rounds of {picture.nodes} nodes, {len(picture.marks)} events"
-    return f"{many}, {len(picture.violations)} violations. " + " ".join(picture.notes)
+def _describe(diagram: Timeline) -> str:
+    counts = f"{len(diagram.rounds)} rounds of {diagram.nodes} nodes, {len(diagram.marks)} events"
+    return f"{counts}, {len(diagram.violations)} violations. " + " ".join(diagram.notes)
 
 
-def _legend(height: int, picture: Timeline) -> Iterator[str]:
-    """One row for arrows and one for shapes."""
-    arrows = list(_LEGEND) if picture.has_votes else []
-    if len(picture.lanes) > picture.nodes:
+def _legend(height: int, diagram: Timeline) -> Iterator[str]:
+    """Yield the legend: one row for arrows and one for shapes."""
+    arrows = list(_ARROWS_LEGEND) if diagram.has_votes else []
+    if len(diagram.lanes) > diagram.nodes:
         arrows.append(("client", "message, answer"))
-    bar = "holds the permission" if picture.has_votes else "in the critical section"
-    x, y = 16, height - 38
+    bar = "holds the permission" if diagram.has_votes else "in the critical section"
+    x = 16
+    y = height - 38
     for kind, text in arrows:
         yield f'<path class="{kind}" d="M{x} {y}h24"/><text class="soft" x="{x + 29}" y="{y + 4}">{text}</text>\n'
         x += 44 + 7 * len(text)
     yield f'<rect class="hold" x="{x}" y="{y - 5}" width="24" height="10"/>'
     yield f'<text class="soft" x="{x + 29}" y="{y + 4}">{bar}</text>\n'
-    x, y = 24, height - 16
-    for kind, text in _SHAPES_LEGEND if picture.has_votes else ():
-        yield f'{_shape(kind, x, y)}<text class="soft" x="{x + 12}" y="{y + 4}">{text}</text>\n'
-        x += 30 + round(LETTER * len(text))
+    x = 24
+    y = height - 16
+    if diagram.has_votes:
+        for kind, text in _SHAPES_LEGEND:
+            yield f'{_shape(kind, x, y)}<text class="soft" x="{x + 12}" y="{y + 4}">{text}</text>\n'
+            x += 30 + round(CHAR_WIDTH * len(text))
     yield f'<text class="soft" x="{x}" y="{y + 4}">Busy periods are stretched.</text>\n'
 
 
-def _shape(kind: str, x: float, y: int, inside: str = "") -> str:
-    """The shape of an event."""
-    style, points = _SHAPES.get(kind, _OTHER)
-    form, name = ('r="3.6"', "circle") if points is None else (f'points="{points}"', "polygon")
-    return f'<{name} class="{style} shape" transform="translate({x} {y})" {form}>{inside}</{name}>'
+def _shape(kind: str, x: float, y: int, content: str = "") -> str:
+    """Return the element for an event of this kind."""
+    style, corners = _SHAPES.get(kind, _DEFAULT_SHAPE)
+    common = f'class="{style} shape" transform="translate({x} {y})"'
+    if corners is None:
+        return f'<circle {common} r="3.6">{content}</circle>'
+    return f'<polygon {common} points="{corners}">{content}</polygon>'
 
 
 class _SvgDiagram:
-    def __init__(self, picture: Timeline, axis: Axis) -> None:
-        self._picture = picture
+    """Draws the elements of a diagram on a time axis."""
+
+    def __init__(self, diagram: Timeline, axis: Axis) -> None:
+        self._diagram = diagram
         self._axis = axis
-        self._bottom = TOP + LANE * len(picture.lanes)
-        self._proposed = {(spell.round, f"node {spell.leader}"): spell.start for spell in picture.rounds}
+        self._bottom = TOP_MARGIN + LANE_HEIGHT * len(diagram.lanes)
+        self._proposed = {(span.round, f"node {span.leader}"): span.start for span in diagram.rounds}
 
     def _x(self, t: int) -> float:
-        return round(LEFT + self._axis.at(t), 1)
+        return round(LEFT_MARGIN + self._axis.at(t), 1)
 
     def _column(self, x: float, width: float) -> str:
-        return f'x="{x:.1f}" y="{TOP - 8}" width="{width:.1f}" height="{self._bottom - TOP + 8}"'
+        return f'x="{x:.1f}" y="{TOP_MARGIN - 8}" width="{width:.1f}" height="{self._bottom - TOP_MARGIN + 8}"'
 
     @staticmethod
     def _y(lane: int) -> int:
-        return TOP + LANE * lane + LANE // 2
+        return TOP_MARGIN + LANE_HEIGHT * lane + LANE_HEIGHT // 2
 
-    def lanes(self, length: int) -> Iterator[str]:
-        """The lanes with their names, and marks where idle time was shortened."""
-        for lane, name in enumerate(self._picture.lanes):
-            yield f'<path class="lane" d="M{LEFT} {self._y(lane)}H{length - 12}"/>'
+    def draw_lanes(self, width: int) -> Iterator[str]:
+        """Yield the lanes with their names, and a break sign wherever idle time was shortened."""
+        for lane, name in enumerate(self._diagram.lanes):
+            yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{width - 12}"/>'
             yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
-        for place, us in self._axis.breaks:
-            x = LEFT + place
-            yield f'<path class="break" fill="none" d="M{x - 4:.1f} {TOP - 4}l8 -8M{x + 1:.1f} {TOP - 4}l8 -8"/>'
+        for position, us in self._axis.breaks:
+            x = LEFT_MARGIN + position
+            yield f'<path class="break" fill="none" d="M{x - 4:.1f} {TOP_MARGIN - 4}l8 -8M{x + 1:.1f} {TOP_MARGIN - 4}l8 -8"/>'
             yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self._bottom + 40}">{duration(us)} idle</text>\n'
 
-    def rounds(self) -> Iterator[str]:
-        """A faint column per round, with its start above and its number and duration below."""
-        above, below = 0.0, [0.0, 0.0]  # the ends of the labels
-        for spell in self._picture.rounds:
-            x, end = self._x(spell.start), self._x(spell.end)
+    def draw_rounds(self) -> Iterator[str]:
+        """Yield a faint column per round, with its start time above and its number and duration below."""
+        above = 0.0  # where the last label above the lanes ends
+        below = [0.0, 0.0]  # the same for the two rows below them
+        for span in self._diagram.rounds:
+            x = self._x(span.start)
+            end = self._x(span.end)
             yield f'<rect class="round" {self._column(x, max(2.0, end - x))}/>'
-            began = f"+{duration(spell.start)}" if spell.start else "0"
+            began = f"+{duration(span.start)}" if span.start else "0"
             if x >= above:
-                above = x + LETTER * (len(began) + 1)
-                yield f'<text class="soft" x="{x:.1f}" y="{TOP - 14}">{began}</text>'
-            name = f"round {spell.round}, {duration(spell.end - spell.start)}"
+                above = x + CHAR_WIDTH * (len(began) + 1)
+                yield f'<text class="soft" x="{x:.1f}" y="{TOP_MARGIN - 14}">{began}</text>'
+            name = f"round {span.round}, {duration(span.end - span.start)}"
             row = 0 if x >= below[0] else 1
             if x >= below[row]:
-                below[row] = x + LETTER * (len(name) + 1)
+                below[row] = x + CHAR_WIDTH * (len(name) + 1)
                 yield f'<text class="soft" x="{x:.1f}" y="{self._bottom + 14 + 13 * row}">{name}</text>\n'
 
-    def bands(self) -> Iterator[str]:
-        """Faults and nodes that were down."""
-        for band in self._picture.bands:
-            x, end, y = self._x(band.start), self._x(band.end), self._y(band.lane) - LANE * 0.36
+    def draw_bands(self) -> Iterator[str]:
+        """Yield a band for each fault, and for each time that a node was down or paused."""
+        for band in self._diagram.bands:
+            x = self._x(band.start)
+            end = self._x(band.end)
+            y = self._y(band.lane) - LANE_HEIGHT * 0.36
             kind = "down" if band.kind in STATES else "fault"
             yield f'<g><title>{escape(band.text)}</title><rect class="{kind}" x="{x:.1f}" y="{y:.1f}" '
-            yield f'width="{max(2.0, end - x):.1f}" height="{LANE * 0.72:.1f}"/>'
-            name = band.text if band.kind not in STATES and LETTER * len(band.text) < end - x else band.kind
+            yield f'width="{max(2.0, end - x):.1f}" height="{LANE_HEIGHT * 0.72:.1f}"/>'
+            has_room = CHAR_WIDTH * len(band.text) < end - x
+            name = band.text if kind == "fault" and has_room else band.kind
             yield f'<text x="{x + 4:.1f}" y="{y + 12:.1f}">{escape(name)}</text></g>\n'
 
-    def bars(self) -> Iterator[str]:
-        """Bars for the permission to write."""
-        for bar in self._picture.bars:
-            x, end = self._x(bar.start), self._x(bar.end)
-            text = f"{self._picture.lanes[bar.lane]} holds the permission: {turns_text(*bar[4:6])} of round {bar.round}"
-            if not self._picture.has_votes:
-                text = f"{self._picture.lanes[bar.lane]} is in the critical section"
+    def draw_bars(self) -> Iterator[str]:
+        """Yield a bar for each time that a node held the permission to write."""
+        for bar in self._diagram.bars:
+            x = self._x(bar.start)
+            end = self._x(bar.end)
+            node = self._diagram.lanes[bar.lane]
+            if self._diagram.has_votes:
+                text = f"{node} holds the permission: {turns_text(bar.turn, bar.upto)} of round {bar.round}"
+            else:
+                text = f"{node} is in the critical section"
             shade = "" if bar.sure else ' opacity=".5"'
-            place = f'x="{x:.1f}" y="{self._y(bar.lane) - 7}" width="{max(1.5, end - x):.1f}" height="14"'
-            yield f'<rect class="hold" {place}{shade}>'
+            position = f'x="{x:.1f}" y="{self._y(bar.lane) - 7}" width="{max(1.5, end - x):.1f}" height="14"'
+            yield f'<rect class="hold" {position}{shade}>'
             yield f"<title>{escape(text)}</title></rect>\n"
 
-    def arrow(self, arrow: Arrow) -> str:
-        """An arrow."""
-        x, y, a, b = self._x(arrow.t), self._y(arrow.lane), self._x(arrow.arrives), self._y(arrow.to)
-        long = ((a - x) ** 2 + (b - y) ** 2) ** 0.5 or 1.0
-        u, v = (a - x) / long, (b - y) / long
-        head = f"M{a:.1f} {b}L{a - 7 * u - 3 * v:.1f} {b - 7 * v + 3 * u:.1f}L{a - 7 * u + 3 * v:.1f} {b - 7 * v - 3 * u:.1f}z"
-        kind = _ARROWS.get(arrow.kind, arrow.kind)
-        line = f'<path class="{kind}" fill="none" d="M{x:.1f} {y}L{a:.1f} {b}"/>'
+    def draw_arrow(self, arrow: Arrow) -> str:
+        """Return the line and the head of an arrow."""
+        x1 = self._x(arrow.t)
+        y1 = self._y(arrow.lane)
+        x2 = self._x(arrow.arrives)
+        y2 = self._y(arrow.to)
+        distance = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
+        dx = (x2 - x1) / distance
+        dy = (y2 - y1) / distance
+        # The head is 7 pixels long and 6 wide.
+        base_x = x2 - 7 * dx
+        base_y = y2 - 7 * dy
+        head = f"M{x2:.1f} {y2}L{base_x - 3 * dy:.1f} {base_y + 3 * dx:.1f}L{base_x + 3 * dy:.1f} {base_y - 3 * dx:.1f}z"
+        kind = _ARROW_CLASSES.get(arrow.kind, arrow.kind)
+        line = f'<path class="{kind}" fill="none" d="M{x1:.1f} {y1}L{x2:.1f} {y2}"/>'
         return f'{line}<path class="{kind} shape" d="{head}"/>\n'
 
-    def mark(self, mark: Mark) -> str:
-        """The shape of an event with a tooltip. A ballot is drawn when it was sent, which is before it was logged."""
-        name = self._picture.lanes[mark.lane]
-        t = self._proposed.get((mark.round or 0, name), mark.t) if mark.kind == "ballot" else mark.t
-        about = f", round {mark.round}" if mark.round is not None else ""
-        title = f"<title>{escape(f'{name}{about}: {mark.text}')}</title>"
-        shape = _shape(mark.kind, self._x(t), self._y(mark.lane), title)
-        if mark.kind != "leader" and not mark.stale:
+    def draw_point(self, point: Mark) -> str:
+        """Return the shape of an event, with a tooltip."""
+        name = self._diagram.lanes[point.lane]
+        t = point.t
+        if point.kind == "ballot":  # drawn when it was sent, which is before it was logged
+            t = self._proposed.get((point.round or 0, name), t)
+        round_text = f", round {point.round}" if point.round is not None else ""
+        tooltip = escape(f"{name}{round_text}: {point.text}")
+        title = f"<title>{tooltip}</title>"
+        shape = _shape(point.kind, self._x(t), self._y(point.lane), title)
+        if point.kind == "leader":
+            label = f"leads term {point.term}"
+            kind = "election"
+        elif point.stale:
+            label = "stale write, harmless"
+            kind = "soft"
+        else:
             return shape + "\n"
-        label, kind = (f"leads term {mark.term}", "election") if mark.kind == "leader" else ("stale write, harmless", "soft")
-        x = self._x(mark.t) + 12
-        return f'{shape}<text class="{kind}" x="{x:.1f}" y="{self._y(mark.lane) - 12}">{label}</text>\n'
+        x = self._x(point.t) + 12
+        return f'{shape}<text class="{kind}" x="{x:.1f}" y="{self._y(point.lane) - 12}">{label}</text>\n'
 
-    def violations(self) -> Iterator[str]:
-        """Columns with the names of broken rules."""
-        before: Counter[int] = Counter()
-        for violation in self._picture.violations:
-            x, end = self._x(violation.start), self._x(violation.end)
-            column, row = divmod(before[violation.start], 3)
-            before[violation.start] += 1
+    def draw_violations(self) -> Iterator[str]:
+        """Yield a column for each violation, with the name of the rule."""
+        label_counts: Counter[int] = Counter()  # labels drawn so far, by start time
+        for violation in self._diagram.violations:
+            x = self._x(violation.start)
+            end = self._x(violation.end)
+            column, row = divmod(label_counts[violation.start], 3)
+            label_counts[violation.start] += 1
             yield f"<g><title>{escape(violation.text)}</title>"
             if column == row == 0:
                 yield f'<rect class="bad" fill-opacity=".15" {self._column(x, max(3.0, end - x))}/>'
-            place = f'x="{x + 4 + 110 * column:.1f}" y="{TOP + 6 + 14 * row}"'
-            yield f'<text class="bad" {place}>✗ {escape(violation.rule)}</text></g>\n'
+            position = f'x="{x + 4 + 110 * column:.1f}" y="{TOP_MARGIN + 6 + 14 * row}"'
+            yield f'<text class="bad" {position}>✗ {escape(violation.rule)}</text></g>\n'

@@ -28,7 +28,7 @@ def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
 
 
 def mark(
-    picture: Timeline,
+    diagram: Timeline,
     recording: Recording,
     verdict: Iterable[Mapping[str, Any]],
     file: Iterable[bytes],
@@ -38,58 +38,68 @@ def mark(
 
     `rounds_by_offset` is needed if the recording does not have the rounds of the diagram.
     """
-    numbers = recording.rounds_by_offset if rounds_by_offset is None else rounds_by_offset
+    if rounds_by_offset is None:
+        rounds_by_offset = recording.rounds_by_offset
     failed = [(row, row.get("counterexample") or {}) for row in verdict if row.get("status") == "FAIL"]
-    round_of_line = _rounds_of_lines({line for _, example in failed for line in _lines(example)}, numbers, file)
-    spells = {spell.round: spell for spell in picture.rounds}
+    quoted_lines = {line for _, example in failed for line in _quoted_lines(example)}
+    round_of_line = _rounds_of_lines(quoted_lines, rounds_by_offset, file)
+    spans = {span.round: span for span in diagram.rounds}
     for row, example in failed:
-        rule, many = str(row.get("rule")), row.get("violations") or 1
-        text = str(example.get("what") or row.get("detail") or "it is broken") + (
-            f" (the first of {many:,})" if many > 1 else ""
-        )
-        rounds, times = _clues(example, recording)
-        shown = [
-            spells[index] for index in dict.fromkeys([*map(round_of_line.get, _lines(example)), *rounds]) if index in spells
-        ]
+        rule = str(row.get("rule"))
+        text = str(example.get("what") or row.get("detail") or "it is broken")
+        count = row.get("violations") or 1
+        if count > 1:
+            text += f" (the first of {count:,})"
+        rounds, times = _find_rounds_and_times(example, recording)
+        round_numbers = dict.fromkeys([*map(round_of_line.get, _quoted_lines(example)), *rounds])
+        shown = [spans[number] for number in round_numbers if number in spans]
         if shown:
-            picture.violations += [Violation(rule, spell.start, spell.end, spell.round, text) for spell in shown]
+            diagram.violations += [Violation(rule, span.start, span.end, span.round, text) for span in shown]
         elif not times:
-            picture.notes.append(f"verify found a violation of {rule} outside this diagram: {text}")
-        elif 0 <= (t := times[0] - picture.zero) <= picture.end:
-            picture.violations.append(Violation(rule, t, t, None, text))
-    picture.violations.sort(key=lambda violation: violation.start)
+            diagram.notes.append(f"verify found a violation of {rule} outside this diagram: {text}")
+        else:
+            t = times[0] - diagram.zero
+            if 0 <= t <= diagram.end:
+                diagram.violations.append(Violation(rule, t, t, None, text))
+    diagram.violations.sort(key=lambda violation: violation.start)
 
 
 def locate_violations(
-    spells: list[Spell], rounds_by_offset: Mapping[int, int], verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]
+    spans: list[Spell], rounds_by_offset: Mapping[int, int], verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]
 ) -> list[Violation]:
     """Return the violations of a whole run at their rounds, without drawing it."""
-    picture = Timeline(rounds=spells)
-    mark(picture, Recording(), verdict, file, rounds_by_offset)
-    return picture.violations
+    diagram = Timeline(rounds=spans)
+    mark(diagram, Recording(), verdict, file, rounds_by_offset)
+    return diagram.violations
 
 
-def _lines(example: Mapping[str, Any]) -> list[int]:
-    """The lines of the file that a counterexample quotes."""
-    return [place["line"] for place in example.get("places") or () if place.get("line") and not place.get("source")]
+def _quoted_lines(example: Mapping[str, Any]) -> list[int]:
+    """Return the numbers of the file's lines that a counterexample quotes."""
+    return [location["line"] for location in example.get("places") or () if location.get("line") and not location.get("source")]
 
 
-def _rounds_of_lines(lines: set[int], numbers: Mapping[int, int], file: Iterable[bytes]) -> dict[int, int | None]:
-    out: dict[int, int | None] = {}
+def _rounds_of_lines(lines: set[int], rounds_by_offset: Mapping[int, int], file: Iterable[bytes]) -> dict[int, int | None]:
+    """Return the number of the round that contains each of these lines."""
+    rounds: dict[int, int | None] = {}
     for round_ in rounds_in(file if lines else ()):
-        out |= {line: numbers.get(round_.start) for line in lines if round_.first <= line <= (round_.last or line)}
-        if len(out) == len(lines):
+        rounds |= {line: rounds_by_offset.get(round_.start) for line in lines if round_.first <= line <= (round_.last or line)}
+        if len(rounds) == len(lines):
             break
-    return out
+    return rounds
 
 
-def _clues(example: Mapping[str, Any], recording: Recording) -> tuple[list[int | None], list[int]]:
-    """The rounds and the times of the votes and messages that a counterexample quotes."""
-    quoted = [json_object(place["text"]) for place in example.get("places") or () if place.get("source")]
-    votes, times = example.get("votes") or (), []
+def _find_rounds_and_times(example: Mapping[str, Any], recording: Recording) -> tuple[list[int | None], list[int]]:
+    """Return the rounds and the times of the votes and messages that a counterexample quotes."""
+    quoted = [json_object(location["text"]) for location in example.get("places") or () if location.get("source")]
+    votes = example.get("votes") or ()
     rounds = [event["round"] for event in (*quoted, *votes) if isinstance(event.get("round"), int)]
+    times = []
     for event in quoted:
         if sent := recording.sent.get((str(event.get("session")), event.get("seq", 0))):
             rounds.append(sent.round)
-            times.append(sent.answered if event.get("event") == "ok" and sent.answered is not None else sent.invoked)
-    return rounds, [*times, *(vote["mono"] for vote in votes if "mono" in vote)]
+            if event.get("event") == "ok" and sent.answered is not None:
+                times.append(sent.answered)
+            else:
+                times.append(sent.invoked)
+    times += [vote["mono"] for vote in votes if "mono" in vote]
+    return rounds, times

@@ -70,7 +70,7 @@ class ContenderResult:
         cost = {
             "entries": self.cost.entries,
             "each": self.cost.each,
-            "wait": self.cost.wait._asdict() if self.cost.wait else None,
+            "wait": self.cost.wait.to_json() if self.cost.wait else None,
             "even": self.cost.even,
             "overtaken": self.cost.overtaken,
         }

@@ -1,0 +1,129 @@
+// A scene in slow motion: when each message leaves and arrives on the screen, and which time of the run is shown meanwhile.
+const SLOWDOWN = 500; // a round takes only a few milliseconds
+// Durations on the screen:
+const MIN_MESSAGE_MS = 430;
+const MAX_LINEAR_WAIT_MS = 1400; // longer waits are compressed, or a stalled turn would take minutes
+const LEAD_IN_MS = 900;
+const DECISION_MS = 1600; // long enough to read that a round is decided, or an election won
+const ROUND_LEAD_OUT_MS = 1100;
+const MOMENT_LEAD_OUT_MS = 2800;
+const MAX_AFTERMATH_US = 3e6; // after a moment, time passes until the next scene, so that election timers run down
+
+// Return the milliseconds on the screen for a time between two events of a scene.
+function scaleWait(us) {
+  const ms = (us * SLOWDOWN) / 1000;
+  if (ms <= MAX_LINEAR_WAIT_MS) return ms;
+  return MAX_LINEAR_WAIT_MS + 180 * Math.log2(ms / MAX_LINEAR_WAIT_MS);
+}
+
+// Arrows and holds have `start` and `end` in microseconds of the scene, and get `startMs` and `endMs` on the screen.
+class SceneAnimation {
+  constructor(scene) {
+    this.scene = scene;
+    this.isRound = scene.kind === "round";
+    const hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
+    const hasLeadIn = (this.isRound && !hasClients) || scene.kind === "log";
+    this.leadIn = hasLeadIn ? LEAD_IN_MS : 0;
+    this.arrows = scene.arrows.map((arrow) => ({ ...arrow }));
+    this.holds = scene.holds.map((hold) => ({ ...hold }));
+    this.keyframes = []; // [milliseconds on the screen, microseconds in the scene]
+    this.decidedAt = Infinity;
+    this.finishedAt = this.layOut();
+    this.length = this.finishedAt + (this.isRound ? ROUND_LEAD_OUT_MS : MOMENT_LEAD_OUT_MS);
+    this.slowdown = 0; // how many times slower than real time, rounded to tens
+    const duration = scene.end - scene.start;
+    if (duration > 0 && this.arrows.length) this.slowdown = Math.round(((this.finishedAt - this.leadIn) * 100) / duration) * 10;
+  }
+  // Give each arrow and each hold its time on the screen. Return when the last one ends.
+  layOut() {
+    const { scene, arrows, holds } = this;
+    const spans = [...arrows, ...holds];
+    const times = new Set([0, scene.decisionTime ?? 0, ...spans.flatMap(({ start, end }) => [start, end])]);
+    let ms = this.leadIn;
+    let previous = Math.min(...times);
+    for (const t of [...times].sort((a, b) => a - b)) {
+      ms += scaleWait(t - previous);
+      const ending = spans.filter(({ start, end }) => start < t && end === t);
+      ms = Math.max(ms, ...ending.map(({ startMs }) => startMs + MIN_MESSAGE_MS));
+      for (const span of ending) span.endMs = ms;
+      this.keyframes.push([ms, t - 1], [ms, t]); // the state changes when a message has arrived
+      if (t === 0) this.proposedAt = ms; // clients may have sent before
+      if (t === scene.decisionTime) {
+        this.decidedAt = ms;
+        ms += DECISION_MS;
+      }
+      const instant = arrows.filter(({ start, end }) => start === t && end === t);
+      for (const arrow of instant) Object.assign(arrow, { startMs: ms, endMs: ms + MIN_MESSAGE_MS });
+      if (instant.length) ms += MIN_MESSAGE_MS;
+      const starting = spans.filter(({ start, startMs }) => start === t && startMs === undefined);
+      for (const span of starting) Object.assign(span, { startMs: ms, endMs: ms + 1 });
+      this.keyframes.push([ms, t]);
+      previous = t;
+    }
+    return ms;
+  }
+  // The positions at which the step buttons stop: when a message is halfway, and when it arrives.
+  get steps() {
+    if (!this.cachedSteps) {
+      const stops = this.arrows.flatMap(({ startMs, endMs }) => [startMs + (endMs - startMs) / 2, endMs]);
+      this.cachedSteps = [...new Set([0, ...stops, this.finishedAt + 1])].sort((a, b) => a - b);
+    }
+    return this.cachedSteps;
+  }
+  // Return the time of the run that is shown after `ms` milliseconds.
+  timeAt(ms) {
+    const { scene, keyframes } = this;
+    if (ms >= this.finishedAt) {
+      const end = Math.max(scene.end, scene.start + keyframes.at(-1)[1]);
+      if (this.isRound) return end;
+      const nextStart = run.scenes[indexAfter(run.scenes, scene.start)]?.start ?? run.end + 1;
+      const aftermath = clamp(nextStart - 1 - end, 0, MAX_AFTERMATH_US);
+      return end + (aftermath * (ms - this.finishedAt)) / (this.length - this.finishedAt);
+    }
+    const index = keyframes.findLastIndex(([keyframeMs]) => keyframeMs <= ms);
+    if (index < 0) return scene.start + keyframes[0][1];
+    const [ms1, t1] = keyframes[index];
+    const [ms2, t2] = keyframes[index + 1];
+    return scene.start + t1 + (Math.max(0, t2 - t1) * (ms - ms1)) / (ms2 - ms1);
+  }
+  // Return what to draw after `ms` milliseconds: the state of the cluster, and the progress of this scene's messages.
+  snapshotAt(ms, t = this.timeAt(ms)) {
+    const { scene } = this;
+    const arrived = this.arrows.filter(({ endMs }) => endMs <= ms);
+    const findSenders = (...kinds) => arrived.filter(({ kind }) => kinds.includes(kind)).map(({ from }) => from);
+    const isActive = ({ startMs, endMs }) => startMs <= ms && ms < endMs;
+    const isProposed = ms >= this.proposedAt;
+    const proposers = this.isRound ? [scene.leader] : scene.nodes;
+    const showsVotes = isProposed && this.arrows.length && ms < this.length;
+    const hold = this.holds.find(isActive);
+    const nextHold = ms >= this.decidedAt + DECISION_MS ? this.holds.find(({ startMs }) => startMs > ms) : null;
+    const writtenAt = Math.max(this.leadIn, ...this.holds.map(({ endMs }) => endMs));
+    return {
+      ...states.at(t),
+      t,
+      isProposed,
+      votes: new Set(showsVotes ? [...proposers, ...findSenders("vote", "late", "elects")] : []),
+      refused: new Set(showsVotes ? findSenders("refusal") : []),
+      writer: hold?.node ?? null,
+      isRetry: hold?.attempt > 0,
+      nextWriter: nextHold?.node ?? null,
+      isDecided: ms >= this.decidedAt,
+      isWritten: scene.state === "written" && ms >= writtenAt,
+      isFinished: ms >= this.finishedAt,
+      inFlight: this.arrows.filter((arrow) => isActive(arrow) && arrow.from !== arrow.to),
+      // From 0 to 1 while the clients' messages arrive before a round, and null otherwise.
+      leadInProgress: this.isRound && ms < this.leadIn ? ms / this.leadIn : null,
+    };
+  }
+  // Return how many turns of a round are in the file after `ms` milliseconds; Infinity once the round is written.
+  countWrittenTurns(ms) {
+    if (ms >= this.finishedAt && this.scene.state === "written") return Infinity;
+    const finished = this.holds.filter(({ endMs }) => endMs <= ms);
+    return Math.max(0, ...finished.map(({ lastTurn }) => lastTurn + 1));
+  }
+}
+
+function animationOf(scene) {
+  scene.animation ??= new SceneAnimation(scene);
+  return scene.animation;
+}
