@@ -133,12 +133,19 @@ def test_after_down_the_last_run_is_drawn(gone):
 
 
 def test_torn_and_foreign_lines_are_skipped(run):
+    def print_all() -> list[str]:
+        explanation = votesync("explain", "3:2", "--run", run)
+        timeline = votesync("timeline", "--run", run, "--clients", "--json")
+        return [explanation.stdout, timeline.stdout]
+
+    intact = print_all()
+    assert "client 3 received the acknowledgement" in intact[0]
+    assert "sends 3:2 to node 3" in intact[1]
     log = run / "votes" / "cluster_sync_1.log"
     log.write_text("Traceback (most recent call last):\n" + log.read_text("utf-8") + '{"ts": 1, "ev', "utf-8")
     history = run / "history" / "client_3.jsonl"
     history.write_text(history.read_text("utf-8") + '[1]\n{"event":"invoke","session":3}\nnonsense', "utf-8")
-    votesync("explain", "3:2", "--run", run)
-    votesync("timeline", "--run", run, "--clients")
+    assert print_all() == intact
 
 
 def test_diagrams_are_written_atomically_and_reported_on_stderr(run, tmp_path):
