@@ -167,6 +167,18 @@ def test_a_violation_is_shown_with_its_lines_and_a_diagram(tmp_path):
     assert "Mensagem: client" in (run / "r.md").read_text("utf-8")
 
 
+def test_the_report_has_the_hints_that_verify_prints(run):
+    file = run / "output.txt"
+    file.write_bytes(b"not a block\n" + file.read_bytes())
+    rows = map(json.loads, votesync("verify", "--run", run, "--json", code=1).stdout.splitlines())
+    hints = [row["counterexample"]["hint"] for row in rows if "hint" in (row.get("counterexample") or {})]
+    assert hints
+    votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
+    for hint in hints:
+        assert hint in Page(run / "r.html").text
+        assert hint in (run / "r.md").read_text("utf-8")
+
+
 def test_user_text_is_escaped(tmp_path):
     maker = story()
     maker.say(1, "refused", port="client", reason=EVIL, count=1)

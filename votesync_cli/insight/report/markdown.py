@@ -55,6 +55,10 @@ def _blocks(model: RunReport) -> Iterator[str]:
         if verdict.counterexample is not None:
             yield f"**{escaped(verdict.rule)}**: {escaped(verdict.counterexample.what)}"
             yield fenced(tables.counterexample(verdict))
+            hint = verdict.counterexample.hint
+            yield fenced(hint) if "\n" in hint else escaped(hint)
+    if model.verdict is not None:
+        yield from map(escaped, model.verdict.notes)
     yield from _missing_notes(model, "file")
     yield "## The run in numbers"
     yield markdown_table(Table(("", "", "measured"), tuple(tables.facts(model))))
