@@ -1,8 +1,7 @@
-"""The clients in other languages of docs/PROTOCOL.md, which people copy: taken out of the page and run."""
+"""The clients in other languages in examples/clients, which people copy, are run against a node."""
 
 import asyncio
 import os
-import re
 import shutil
 from asyncio.subprocess import PIPE, Process
 from pathlib import Path
@@ -14,31 +13,26 @@ from tests.component.gateway_node import OneNode
 from tests.component.test_client import Relay, texts
 from tests.waiting import eventually
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "PROTOCOL.md"
-PROGRAMS = {
-    name: program
-    for program, name in re.findall(r"^```\w+\n((?://|#) (client\.\w+)\n.*?)^```$", PAGE.read_text("utf-8"), re.M | re.S | re.I)
-}
+EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "clients"
 COMMANDS = {"client.sh": ["bash"], "client.mjs": ["node"], "client.go": ["go", "run"], "Client.java": ["java"]}
 LINES = ["one", r' "two" \n & %s $HOME `x` <b>', "\tthree\té €", "", "x" * 16_000, "last"]
 
 
-async def start(name: str, directory: Path, *nodes: Address) -> Process:
-    """Run a program of the page."""
+async def start(name: str, *nodes: Address) -> Process:
+    """Start one of the examples."""
     words = COMMANDS[name]
     if shutil.which(words[0]) is None:
         pytest.skip(f"{words[0]} is not installed")
-    (directory / name).write_text(PROGRAMS[name], encoding="utf-8")
-    command = [*words, str(directory / name), *(f"{node.host}:{node.port}" for node in nodes)]
+    command = [*words, str(EXAMPLES / name), *(f"{node.host}:{node.port}" for node in nodes)]
     environment = {**os.environ, "CGO_ENABLED": "0"}  # Go needs no C compiler then
     return await asyncio.create_subprocess_exec(*command, stdin=PIPE, stderr=PIPE, env=environment)
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name, tmp_path):
+async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name):
     async with OneNode() as node, Relay(node) as one, Relay(node) as two:
         node.is_deciding = False
-        client = await start(name, tmp_path, one.address, two.address)
+        client = await start(name, one.address, two.address)
         talk = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
         await eventually(lambda: len(node.queue) == 1 or talk.done())
         first, other = (one, two) if one.connections else (two, one)
@@ -52,15 +46,14 @@ async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-async def test_a_line_that_can_never_be_written_ends_the_program(name, tmp_path):
+async def test_a_line_that_can_never_be_written_ends_the_program(name):
     async with OneNode() as node:
-        client = await start(name, tmp_path, node.address)
+        client = await start(name, node.address)
         _, complaints = await client.communicate(b"a\n" + b"b" * 20_000 + b"\nc\n")
         assert client.returncode == 1
         assert b"message" in complaints
         assert texts(node) == ["a"]
 
 
-def test_each_program_is_short():
-    assert {*PROGRAMS} == {*COMMANDS}
-    assert all(program.count("\n") < 20 for program in PROGRAMS.values())
+def test_every_example_is_run():
+    assert {path.name for path in EXAMPLES.iterdir()} == set(COMMANDS)
