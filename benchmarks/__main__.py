@@ -20,6 +20,7 @@ from benchmarks import (
     handover,
     jetstream,
     machine,
+    readers,
     report,
     round_cost,
     single,
@@ -50,11 +51,12 @@ RUNS: Mapping[str, Run] = {
     "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
     "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
+    "readers": lambda o: readers.measure_readers(o.seconds or 2.0, o.repetitions or 5),
     **{name: curve(name) for name in curves.CURVES},
     "crowd": lambda o: crowd.crowd(o.dir, span(o, 3.0), o.repetitions or 9),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages or 10_000_000),
-    "day": lambda o: day.day(o.dir, o.messages or day.MESSAGES),
+    "day": lambda o: day.day(o.dir, o.messages or (day.MESSAGES if o.full else 5_000_000)),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
@@ -70,7 +72,8 @@ RUNS: Mapping[str, Run] = {
     "slow-disk": lambda o: single.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
     "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 3, o.only or ()),
 }
-GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": report.PAGES["RELIABILITY.md"], "report": ()}
+BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "start", "floods")
+GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": BOUNDS, "report": ()}
 
 
 def parser() -> argparse.ArgumentParser:
@@ -94,7 +97,9 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
     options.add_argument("--messages", type=int, help="long-log, day: how long the log gets")
     options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
-    options.add_argument("--full", action="store_true", help="bounds: all of it, which takes hours, instead of a few minutes")
+    options.add_argument(
+        "--full", action="store_true", help="bounds, day: all of it, which takes hours, instead of a few minutes"
+    )
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
     return options
 
@@ -108,7 +113,8 @@ def measure(names: Sequence[str], options: argparse.Namespace, runs: Mapping[str
             result = {"machine": machine.describe(options.dir), **runs[name](options)}
             if not options.no_save:
                 store.save(name, result)
-                report.report([name])
+                report.draw_plot(name)
+                report.report()
             sys.stdout.write(f"\n{tables.render(name, result)}\n")
             sys.stdout.flush()
         except BenchmarkError as error:
@@ -127,6 +133,8 @@ def main(argv: Sequence[str]) -> int:
     try:
         failed = measure(GROUPS.get(options.name, (options.name,)), options)
         if options.name == "report":
+            for name in RUNS:
+                report.draw_plot(name)
             report.report()
     except BenchmarkError as error:
         store.say(f"benchmarks: {error}")

@@ -1,4 +1,4 @@
-"""`python -m benchmarks bounds`: votesync on narrow links (`links`) and with many sessions, for docs/RELIABILITY.md."""
+"""`python -m benchmarks bounds`: votesync on narrow links (`links`) and with many sessions."""
 
 from __future__ import annotations
 
@@ -23,14 +23,12 @@ NODES = 3
 TEXT = 16_000  # bytes of a bulk message's text
 IN_FLIGHT = 256  # bulk messages that a client has under way
 
-CATCH_UP = 0.7  # of the link's rate
 LOAD = 0.2  # of the link's rate: what clients write while a node catches up
 AWAY_S = (10.0, 600 * LOAD)  # so long the link takes at least to send what a node has missed; the second: after ten minutes
 RATES = (10, 50, 200)  # Mbit/s
 SHAPES = tuple(Shape(*pair) for pair in zip(RATES, (5, 20, 100), strict=True))
 ALL_SHAPES = tuple(Shape(mbit, delay) for mbit in RATES for delay in (5, 20, 100))
 
-MEMORY_MIB = 512.0  # what `votesync up` gives a container
 RETRIES = 1000
 CHUNK = 4096  # messages that a session's sender has under way, twice over
 
@@ -66,7 +64,7 @@ def catch_up(directory: Path, *, full: bool) -> Result:
         with _linked(directory) as (cluster, links):
             share = _catch_up(cluster, links, shape, missed)
         what = f"{shape.mbit:g} Mbit/s, {shape.delay_ms:g} ms each way, {missed / 1e6:,.0f} MB missed"
-        facts.append(fact(what, "of the link's rate", [share], CATCH_UP, at_least=True))
+        facts.append(fact(what, "of the link's rate", [share]))
     notes = [f"The clients' load is {LOAD:.0%} of the link's rate; the node has to be sent that too."]
     return {"facts": facts, "notes": notes}
 
@@ -141,7 +139,7 @@ def steady(directory: Path, seconds: float) -> Result:
             used = acked * TEXT / (time.monotonic() - began) / shape.rate
             cluster.form()
             changes = cluster.status(0)["term"] - before
-        facts.append(fact(f"changes of leader in {seconds:,.0f} s at {mbit} Mbit/s", "", [changes], 0))
+        facts.append(fact(f"changes of leader in {seconds:,.0f} s at {mbit} Mbit/s", "", [changes]))
         facts.append(fact(f"acknowledged meanwhile ({acked * TEXT / 1e6:,.0f} MB)", "of a link's rate", [used]))
     return {"facts": facts}
 
@@ -166,9 +164,9 @@ def many_sessions(directory: Path, count: int) -> Result:
         doubled = file.stat().st_size - size
         again = _peak(cluster.group.running[f"node{follower}"].pid)
     facts = [
-        fact(f"memory of the greatest node at its peak, {count:,} sessions", "MiB", [max(peaks)], MEMORY_MIB),
-        fact("the same of a node that was started again", "MiB", [again], MEMORY_MIB),
-        fact(f"bytes written for {NODES * RETRIES:,} old messages that came again", "B", [doubled], 0),
+        fact(f"peak memory of the largest node, {count:,} sessions", "MiB", [max(peaks)]),
+        fact("the same after a restart", "MiB", [again]),
+        fact(f"bytes written for {NODES * RETRIES:,} old messages that came again", "B", [doubled]),
     ]
     return {"facts": facts, "notes": [f"The sessions were made in {took:,.0f} s, by one message each."]}
 

@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from benchmarks.procs import answers, python
+from benchmarks.ratios import WRITERS
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed, prepared
-from benchmarks.targets import WRITERS
 from node_runtime.daemon import loop_factory
 
 CROWD = Mode("crowd", 1000, 1)
@@ -36,7 +36,7 @@ def crowd(directory: Path, span: Span, repetitions: int) -> Result:
         facts += [
             fact(f"`{writer}`, 5 × 256", "/s", few),
             fact(f"`{writer}`, 1,000 × 1", "/s", many),
-            fact("the same as a share", "of 5 × 256", shares[0], 0.333, at_least=True),
+            fact("the same as a share", "of 5 × 256", shares[0]),
             fact("1,000 × 1 at servers that only acknowledge", "of 5 × 256", shares[1]),
         ]
     return {"facts": facts}

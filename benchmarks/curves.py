@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from benchmarks.procs import BenchmarkError
+from benchmarks.ratios import WRITERS
 from benchmarks.stats import short
 from benchmarks.store import Result, say
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed
-from benchmarks.targets import WRITERS
 
 NODES = (3, 5, 7, 9, 15)
 SIZES = (16, 64, 256, 1024, 4096, 16384)

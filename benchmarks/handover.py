@@ -12,8 +12,6 @@ from benchmarks.systems.base import MEMBERS
 from benchmarks.systems.votesync import conversation
 from votesync_cli import Cluster
 
-LIMIT_MS = 50.0
-
 
 def handover(repetitions: int) -> Result:
     """`votesync restart leader`, while a client of another node sends one message after the other."""
@@ -28,7 +26,7 @@ def handover(repetitions: int) -> Result:
             cluster.up()  # the next one begins when the restarted node is ready again
     facts = [
         fact("a client waits for its answer, usually", "ms", usual),
-        fact("its longest wait while the leader is restarted", "ms", longest, LIMIT_MS),
+        fact("its longest wait while the leader is restarted", "ms", longest),
     ]
     return {"facts": facts}
 

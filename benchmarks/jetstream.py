@@ -199,20 +199,19 @@ Client = Callable[[Order, Meter], Any]
 
 @dataclass(frozen=True)
 class Load:
-    """A row of the table. `target` is the least ratio of votesync's rate to JetStream's."""
+    """A row of the table."""
 
     title: str
     processes: int
-    target: float
     clients: dict[str, Client]
 
 
 _ONE_BY_ONE = {"votesync": append_each, "plain": send_each, "jetstream": publish_each}
 LOADS = (
-    Load("one process, one message at a time", 1, 0.5, _ONE_BY_ONE),
-    Load("ten such processes", 10, 0.7, _ONE_BY_ONE),
-    Load(f"batches of {BATCH:,}", 1, 2.4, {"votesync": append_batches, "jetstream": publish_batches}),
-    Load("reading over the network", 1, 3.0, {"votesync": read_log, "jetstream": read_stream}),
+    Load("one process, one message at a time", 1, _ONE_BY_ONE),
+    Load("ten such processes", 10, _ONE_BY_ONE),
+    Load(f"batches of {BATCH:,}", 1, {"votesync": append_batches, "jetstream": publish_batches}),
+    Load("reading over the network", 1, {"votesync": read_log, "jetstream": read_stream}),
 )
 
 
@@ -249,9 +248,7 @@ def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
     versions = _versions()
     import nats  # noqa: F401 - before the forks, so that no client imports it while the time counts
 
-    rows = [
-        {"title": load.title, "target": load.target, "rates": defaultdict(list), "cpu_us": defaultdict(list)} for load in LOADS
-    ]
+    rows = [{"title": load.title, "rates": defaultdict(list), "cpu_us": defaultdict(list)} for load in LOADS]
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="jetstream-", dir=directory)))
         ports = stack.enter_context(_nats_cluster(home / "nats"))

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from benchmarks.ratios import WRITERS, Medians
 from benchmarks.store import Result
 from benchmarks.tables import MODES
-from benchmarks.targets import WRITERS, Medians
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -68,7 +68,7 @@ def _long_log(result: Result, left: Axes, right: Axes) -> None:
     at = [point["messages"] / 1e6 for point in result["points"]]
     for name, look in (("leader_rss_mib", "turns"), ("greatest_rss_mib", "winner")):
         color, mark = LOOKS[look]
-        label = "leader" if name.startswith("leader") else "greatest node"
+        label = "leader" if name.startswith("leader") else "largest node"
         left.plot(at, [point[name] for point in result["points"]], color=color, marker=mark, label=label)
     left.set(xlabel="million messages", ylabel="RSS, MiB", ylim=(0, None))
     left.legend(fontsize=7)

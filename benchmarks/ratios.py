@@ -1,8 +1,8 @@
-"""The targets as ratios between medians of one run, and whether they are met. Pure."""
+"""The ratios between the medians of votesync and of the other systems in one run. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from benchmarks.stats import Spread, spread
@@ -27,70 +27,36 @@ class Medians:
         return max((one.median for one in spreads if one is not None), default=None)
 
 
-class Target(NamedTuple):
-    """One line of the table. `ratio` gives it for a system of votesync; a limit of None: nothing is asked for.
-
-    `at_least`: whether greater is better.
-    """
+class Comparison(NamedTuple):
+    """One row of the table: votesync in `mode` against the fastest of `others`."""
 
     title: str
-    ratio: Callable[[Medians, str], float | None]
-    turns: float | None
-    winner: float | None
-    stretch: float
-    at_least: bool = True
+    mode: str
+    others: tuple[str, ...]
+    their_mode: str | None = None  # if it is not `mode`
 
-    def limit(self, writer: str) -> float | None:
-        """What is asked for of this writer."""
-        return self.turns if writer == "turns" else self.winner
-
-    def is_met(self, writer: str, ratio: float) -> bool | None:
-        """Whether the ratio is good enough; None where nothing is asked for."""
-        limit = self.limit(writer)
-        if limit is None:
+    def ratio(self, medians: Medians, system: str) -> float | None:
+        """Return the rate of a votesync system divided by that of the others, or None if one was not measured."""
+        ours = medians.of(system, self.mode)
+        theirs = medians.best(self.others, self.their_mode or self.mode)
+        if ours is None or not theirs:
             return None
-        return ratio >= limit if self.at_least else ratio <= limit
-
-
-def _over(mode: str, *others: str, their_mode: str | None = None) -> Callable[[Medians, str], float | None]:
-    """The rate of votesync in a mode over the best of the others."""
-
-    def ratio(medians: Medians, ours: str) -> float | None:
-        mine, theirs = medians.of(ours, mode), medians.best(others, their_mode or mode)
-        return mine.median / theirs if mine is not None and theirs else None
-
-    return ratio
-
-
-def _latency(medians: Medians, ours: str) -> float | None:
-    """The median latency over one fdatasync and two round trips, which is what a vote takes at least."""
-    mine = medians.of(ours, "closed", "p50_us")
-    sync, trip = (medians.of(limit, "alone", "p50_us") for limit in ("fdatasync", "loopback"))
-    if mine is None or sync is None or trip is None:
-        return None
-    return mine.median / (sync.median + 2 * trip.median)
+        return ours.median / theirs
 
 
 _PYSYNCOBJ = ("pysyncobj", "pysyncobj-unbatched")
-_SYNCED = tuple(f"{name}-synced" for name in _PYSYNCOBJ)
+_PYSYNCOBJ_SYNCED = tuple(f"{name}-synced" for name in _PYSYNCOBJ)
 
-TARGETS = (
-    Target("closed ×5 / etcd lock", _over("closed", "etcd-lock"), 40, 60, 100),
-    Target("closed ×5 / etcd lock, one client alone", _over("closed", "etcd-lock", their_mode="alone"), 6, 10, 25),
-    Target("closed ×5 / etcd puts", _over("closed", "etcd-puts"), 1.5, 2.5, 4.5),
-    Target("closed ×5 / PySyncObj's best", _over("closed", *_PYSYNCOBJ), 1, 1.5, 2.2),
-    Target("closed ×5 / PySyncObj's best, fsynced", _over("closed", *_SYNCED), None, None, 0),
-    Target("closed ×5 / flock of one machine", _over("closed", "flock"), 0.4, 0.7, 1.1),
-    Target("p50 closed ×5 / (fdatasync + two loopback round trips)", _latency, 8, 4, 2.5, at_least=False),
-    Target("256 × 5 / etcd puts 256 × 5", _over("pipelined", "etcd-puts"), 1, 10, 20),
-    Target("256 × 5 / PySyncObj's best", _over("pipelined", *_PYSYNCOBJ), 1.5, 15, 35),
-    Target("256 × 5 / PySyncObj's best, fsynced", _over("pipelined", *_SYNCED), None, None, 0),
-    Target(
-        "256 × 5 / one process, group commit of 256",
-        _over("pipelined", "group-commit-256", their_mode="alone"),
-        None,
-        0.12,
-        0.25,
-    ),
-    Target("closed ×5 / Redis lock", _over("closed", "redis-lock"), None, None, 0),
+COMPARISONS = (
+    Comparison("a lock in etcd", "closed", ("etcd-lock",)),
+    Comparison("a lock in etcd, with a single client", "closed", ("etcd-lock",), their_mode="alone"),
+    Comparison("puts in etcd", "closed", ("etcd-puts",)),
+    Comparison("PySyncObj, with fsync", "closed", _PYSYNCOBJ_SYNCED),
+    Comparison("PySyncObj, without fsync", "closed", _PYSYNCOBJ),
+    Comparison("a lock in Redis (one server)", "closed", ("redis-lock",)),
+    Comparison("`flock` on one machine", "closed", ("flock",)),
+    Comparison("puts in etcd", "pipelined", ("etcd-puts",)),
+    Comparison("PySyncObj, with fsync", "pipelined", _PYSYNCOBJ_SYNCED),
+    Comparison("PySyncObj, without fsync", "pipelined", _PYSYNCOBJ),
+    Comparison("one process that fsyncs 256 lines at a time", "pipelined", ("group-commit-256",), their_mode="alone"),
 )

@@ -1,21 +1,19 @@
-"""`python -m benchmarks.readers`: what reading costs, and how much readers slow a writer down.
+"""`python -m benchmarks readers`: what reading costs, and how much readers slow a writer down.
 
 The readers next to the writer are sockets that throw their replies away, as if they were on other machines: parsing them here
 would measure how the processors are shared, and not the nodes.
 """
 
-import argparse
 import contextlib
 import json
 import multiprocessing
 import selectors
 import socket
-import statistics
-import sys
 import time
 
 import votesync
 from benchmarks.procs import cpu_of
+from benchmarks.store import fact
 from votesync_cli import Cluster
 
 TEXT = "x" * 64
@@ -75,7 +73,7 @@ def measure_appends(log, seconds):
 
 
 def measure_reading(log, pids):
-    """Print the rate of one `read()`, and the processor time for each entry."""
+    """Return the rate of one `read()`, and the processor time for each entry."""
     began = time.perf_counter()
     own = time.process_time()
     theirs = sum(map(cpu_of, pids))
@@ -83,34 +81,26 @@ def measure_reading(log, pids):
     rate = count / (time.perf_counter() - began)
     own_us = (time.process_time() - own) / count * 1e6
     their_us = (sum(map(cpu_of, pids)) - theirs) / count * 1e6
-    sys.stdout.write(
-        f"read(): {rate:,.0f} entries a second, each {own_us:.2f} µs in the reader and {their_us:.2f} µs in the nodes\n"
-    )
+    return [
+        fact("one `read()` of the whole log", "entries/s", [rate]),
+        fact("processor time of an entry in the reader", "µs", [own_us]),
+        fact("processor time of an entry in the nodes", "µs", [their_us]),
+    ]
 
 
-def main():
+def measure_readers(seconds, repetitions):
     """Measure on three local nodes."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=2.0, help="of each run")
-    parser.add_argument("--runs", type=int, default=5)
-    options = parser.parse_args()
     with Cluster(3) as cluster:
         addresses = list(cluster.addresses.values())
         with votesync.open(",".join(addresses)) as log:
             for _ in range(STORED // 1000):
                 log.append_all([TEXT] * 1000)
-            measure_reading(log, [status["pid"] for status in cluster.status() if "pid" in status])
+            facts = measure_reading(log, [status["pid"] for status in cluster.status() if "pid" in status])
             rates = {name: [] for name in LOADS}
-            for _ in range(options.runs):
+            for _ in range(repetitions):
                 for name, (count, follow) in LOADS.items():
                     request = {"op": "read", "follow": follow, "offset": log.append(TEXT).offset if follow else 0}
                     with readers(addresses, count, request):
-                        rates[name].append(measure_appends(log, options.seconds))
-    alone = statistics.median(rates["no reader"])
-    for name, measured in rates.items():
-        rate = statistics.median(measured)
-        sys.stdout.write(f"one writer, {name}: {rate:,.0f} appends a second ({rate / alone:.0%})\n")
-
-
-if __name__ == "__main__":
-    main()
+                        rates[name].append(measure_appends(log, seconds))
+    facts += [fact(f"one writer, {name}", "appends/s", measured) for name, measured in rates.items()]
+    return {"facts": facts}

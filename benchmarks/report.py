@@ -1,38 +1,52 @@
-"""`report`: the newest results into the pages of docs, between their markers, and the plots beside them."""
+"""`report`: puts the newest results into their pages, between markers, and draws the plots."""
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from benchmarks import plots, store, tables
 from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.store import say
 
-DOCS = ROOT / "docs"
-PLOTS = DOCS / "performance"
-BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "start", "floods")
-PAGES: Mapping[str, Sequence[str]] = {
-    "PERFORMANCE.md": [name for name in tables.RENDERERS if name not in BOUNDS],
-    "RELIABILITY.md": BOUNDS,
+HEADLINE_PARTS = ("compare", "writers", "jetstream")
+PAGES: Mapping[Path, Sequence[str]] = {
+    ROOT / "docs/reference/performance.md": ["machine", *HEADLINE_PARTS],
+    ROOT / "benchmarks/README.md": ["machine", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],
 }
+_RESULT_OF_PART = {"machine": "compare", "systems": "compare"}  # all other parts are named after their benchmark
 
 
-def report(names: Iterable[str] = tables.RENDERERS) -> None:
-    """Fill in these parts of the pages, and draw their plots.
+def report() -> None:
+    """Fill in all parts of the pages.
 
-    Raises: BenchmarkError where a page has lost a marker.
+    Raises: BenchmarkError if a page has lost a marker.
     """
-    for name in names:
-        page = DOCS / next(title for title, parts in PAGES.items() if name in parts)
-        text = part(name)
-        result = store.load(name)
-        try:
-            if result is not None and plots.draw(name, result, PLOTS / f"{name}.svg"):
-                text += f"\n\n![{name}]({PLOTS.name}/{name}.svg)"
-        except ImportError:
-            say("There are no plots: matplotlib is not installed (pip install '.[bench]').")
-        page.write_text(placed(page.read_text("utf-8"), name, text), "utf-8")
+    for page, names in PAGES.items():
+        content = page.read_text("utf-8")
+        for name in names:
+            text = part(name)
+            plot = _plot_path(name)
+            if plot.exists():
+                text += f"\n\n![{name}]({os.path.relpath(plot, page.parent)})"
+            content = placed(content, name, text)
+        page.write_text(content, "utf-8")
+
+
+def draw_plot(name: str) -> None:
+    """Draw the newest result of a benchmark, if it has a plot."""
+    result = store.load(name)
+    try:
+        if result is not None:
+            plots.draw(name, result, _plot_path(name))
+    except ImportError:
+        say("There are no plots: matplotlib is not installed (pip install '.[bench]').")
+
+
+def _plot_path(name: str) -> Path:
+    return store.RESULTS / f"{name}.svg"
 
 
 def placed(page: str, name: str, text: str) -> str:
@@ -48,6 +62,15 @@ def placed(page: str, name: str, text: str) -> str:
 
 
 def part(name: str) -> str:
-    """The tables of a benchmark's newest result."""
-    result = store.load(name)
-    return f"_Not measured yet: `python -m benchmarks {name}`._" if result is None else tables.render(name, result)
+    """Return one part of a page. One that was measured on another commit than the comparison says so."""
+    benchmark = _RESULT_OF_PART.get(name, name)
+    result = store.load(benchmark)
+    if result is None:
+        return f"_Not measured yet: `python -m benchmarks {benchmark}`._"
+    if name == "machine":
+        return tables.machine_line(result)
+    text = tables.RENDERERS[name](result)
+    comparison = store.load("compare")
+    if comparison is None or comparison["machine"]["commit"] != result["machine"]["commit"]:
+        return f"{tables.machine_line(result)}\n\n{text}"
+    return text

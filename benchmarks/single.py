@@ -15,15 +15,7 @@ from benchmarks.systems.base import MEMBERS
 from benchmarks.systems.votesync import BareCluster, conversation, formed
 from node_runtime.net import control
 from node_runtime.protocol.blocks import native_block, render_round
-from node_runtime.protocol.config import Tunables
 
-UP_S = 2.0
-ELECTION_MAX_S = Tunables().election_max_ms / 1000
-GAP_S = 1.5 * ELECTION_MAX_S
-IDLE_PERCENT = 3.0
-IDLE_RSS_MB = 35.0
-BLOCKS_PER_S = 1_000_000
-TIMES_WC = 8.0
 SETTLE_S = 2.0
 SLOW_MS = (50, 200, 1000)
 
@@ -47,8 +39,8 @@ def verify(directory: Path, blocks: int, repetitions: int) -> Result:
             rates = [blocks / took for took in times]
             of = f"rounds of {round_size}"
             facts += [
-                fact(f"verify, {of}", "blocks/s", rates, BLOCKS_PER_S, at_least=True),
-                fact(f"the same over `wc -l` and `sha256sum`, {of}", "×", _ratios(times, plain), TIMES_WC),
+                fact(f"verify, {of}", "blocks/s", rates),
+                fact(f"the same over `wc -l` and `sha256sum`, {of}", "×", _ratios(times, plain)),
                 fact(f"memory of verify at its peak, {of}", "MB", memory),
             ]
     return {"facts": facts, "notes": [f"Files of {blocks:,} blocks; the start of the program included."]}
@@ -101,7 +93,7 @@ def up(directory: Path, repetitions: int) -> Result:
             finally:
                 downs.append(_run([*votesync, "down", "-v"], Path(place))[0])
     facts = [
-        fact("`votesync up --nodes 5` until formed", "s", times, UP_S),
+        fact("`votesync up --nodes 5` until formed", "s", times),
         fact("`votesync down -v`", "s", downs),
     ]
     return {"facts": facts}
@@ -113,11 +105,7 @@ def up(directory: Path, repetitions: int) -> Result:
 def failover(directory: Path, repetitions: int) -> Result:
     """The leader is killed (SIGKILL) and at once a message is sent through another node: how long until it is written."""
     gaps = _gaps(directory, repetitions)
-    asked = f"Asked: 1.5 × the election timeout's upper bound ({ELECTION_MAX_S * 1000:g} ms by default), median."
-    return {
-        "facts": [fact("leader killed until the next message is written", "s", gaps, GAP_S)],
-        "notes": [asked],
-    }
+    return {"facts": [fact("leader killed until the next message is written", "s", gaps)]}
 
 
 def slow_disk(directory: Path, repetitions: int) -> Result:
@@ -170,7 +158,7 @@ def idle(directory: Path, seconds: float, repetitions: int) -> Result:
             percents.append(100 * (cluster.group.cpu() - before) / seconds)
             memory.append(max(cluster.group.rss()) / 1e6)
     facts = [
-        fact("processor time of five idle nodes", "% of one core", percents, IDLE_PERCENT),
-        fact("memory of the greatest idle node", "MB", memory, IDLE_RSS_MB),
+        fact("processor time of five idle nodes", "% of one core", percents),
+        fact("memory of the largest idle node", "MB", memory),
     ]
     return {"facts": facts, "notes": [f"Over {seconds:g} s each."]}

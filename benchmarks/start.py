@@ -10,7 +10,6 @@ from benchmarks.systems.votesync import prepared
 
 NODES = 3
 ROUNDS = (18_000, 59_000, 120_000)  # the first checkpoint comes at about 125,000
-TARGET_S = 2.0
 ONE_AT_A_TIME = Mode("closed", 1, 1)
 
 
@@ -30,5 +29,5 @@ def start(directory: Path, repetitions: int) -> Result:
             seconds = [cluster.restart(follower) for _ in range(repetitions)]
             what = f"{cluster.status(leader)['decided']:,} rounds of one message"
             say(f"{what}: {seconds}")
-            facts.append(fact(what, "s", seconds, TARGET_S))
+            facts.append(fact(what, "s", seconds))
     return {"facts": facts, "notes": ["From the start of the process until the node is healthy and has every decided round."]}

@@ -19,12 +19,10 @@ def say(text: str) -> None:
     sys.stderr.flush()
 
 
-def fact(
-    what: str, unit: str, values: Sequence[float], limit: float | None = None, *, at_least: bool = False
-) -> dict[str, Any]:
-    """A named figure, measured some times, and what it is held against."""
+def fact(what: str, unit: str, values: Sequence[float]) -> dict[str, Any]:
+    """Return a named figure with all its measurements."""
     say(f"{what}: {', '.join(f'{value:,.3g}' for value in values)} {unit}")
-    return {"what": what, "unit": unit, "values": [round(v, 4) for v in values], "limit": limit, "at_least": at_least}
+    return {"what": what, "unit": unit, "values": [round(value, 4) for value in values]}
 
 
 def save(name: str, result: Result) -> Path:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from statistics import median
 from typing import Any
 
+from benchmarks.ratios import COMPARISONS, WRITERS, Medians
 from benchmarks.stats import short, spread, spread_text, table
 from benchmarks.store import Result
-from benchmarks.targets import TARGETS, WRITERS, Medians
 
 MODES = {"closed": "5 × 1", "alone": "1 × 1", "pipelined": "5 × 256"}
 
@@ -18,28 +18,23 @@ def machine_line(result: Result) -> str:
     about = result["machine"]
     loop = f", uvloop {about['uvloop']}" if about.get("uvloop") else ", asyncio"
     return (
-        f"_{about['when']}, commit {about['commit']}: {about['processor']}, {about['cores']} cores, {about['memory_gib']} GiB,"
-        f" {about['kernel']}, {about['file_system']}, Python {about['python']}{loop}; load before: {about['load_before']}._"
+        f"_{about['when'][:10]}, commit {about['commit']}: {about['processor']}, {about['cores']} cores,"
+        f" {about['memory_gib']} GiB, {about['kernel']}, {about['file_system']}, Python {about['python']}{loop};"
+        f" load before: {about['load_before']}._"
     )
 
 
 def ratios(result: Result) -> str:
-    """The targets beside what was measured."""
+    """Return votesync's rate divided by that of each other system."""
     medians = Medians(result["repetitions"])
     rows = []
-    for target in TARGETS:
-        cells = [target.title]
-        sign = "≥" if target.at_least else "≤"
+    for comparison in COMPARISONS:
+        cells = [comparison.title, MODES[comparison.mode]]
         for writer in WRITERS:
-            ratio, limit = target.ratio(medians, f"votesync-{writer}"), target.limit(writer)
-            cells.append("–" if limit is None else f"{sign} {limit:g}")
-            verdict = None if ratio is None else target.is_met(writer, ratio)
-            mark = {True: " ✓", False: " ✗", None: ""}[verdict]
-            cells.append("not measured" if ratio is None else f"**{short(ratio)}**{mark}")
-        cells.append(f"{target.stretch:g}" if target.stretch else "–")
+            ratio = comparison.ratio(medians, f"votesync-{writer}")
+            cells.append("not measured" if ratio is None else f"{short(ratio)} ×")
         rows.append(cells)
-    columns = ("ratio", "turns: asked", "turns", "winner: asked", "winner", "stretch")
-    return table(columns, rows)
+    return table(("compared with", "clients × in flight", *(f"`{writer}`" for writer in WRITERS)), rows)
 
 
 def systems(result: Result) -> str:
@@ -75,15 +70,15 @@ def used_settings(result: Result) -> str:
     span = result["span"]
     lines.append(
         f"- {len(result['repetitions'])} repetitions, interleaved; {span['seconds']:g} s each after {span['warm_up']:g} s of"
-        f" warming up; texts of {span['size']} bytes; medians (least–greatest)"
+        f" warming up; texts of {span['size']} bytes; medians (range)"
     )
     lines += [f"- {one['system']}, repetition {one['repetition']}, failed: {one['why']}" for one in result["failures"]]
     return "\n".join(lines)
 
 
-def compare(result: Result) -> str:
-    """All of `compare`."""
-    return "\n\n".join([machine_line(result), ratios(result), systems(result), used_settings(result)])
+def all_systems(result: Result) -> str:
+    """Return the full table of `compare`, with the settings of each system."""
+    return f"{systems(result)}\n\n{used_settings(result)}"
 
 
 def curve(result: Result) -> str:
@@ -100,53 +95,44 @@ def curve(result: Result) -> str:
         cells.append(short(point["rss_mib"]))
         rows.append(cells)
     shown = [f"{head}: {what}" for head in result["heads"] for what in ("msg/s", "p50 ms", "p99 ms", "CPU µs/msg")]
-    return machine_line(result) + "\n\n" + table([result["grows"], "writer", *shown, "RSS MiB, greatest node"], rows)
+    return table([result["grows"], "writer", *shown, "RSS MiB, largest node"], rows)
 
 
 def floods(result: Result) -> str:
-    """What honest clients keep of their rate and their p99."""
+    """What normal clients keep of their rate and their p99."""
     rows = []
     for fact in result["facts"]:
         rows.append([fact["flood"]])
         for outcome in fact["at"]:
             kept, (calm, flooded) = outcome["kept"], outcome["p99_us"]
-            rows[-1].append(f"{kept:.0%} {'✓' if kept >= 0.5 else '✗'}")
-            rows[-1].append(f"{calm / 1000:.1f} → {flooded / 1000:.1f} {'✓' if flooded <= 2 * calm else '✗'}")
+            rows[-1].append(f"{kept:.0%}")
+            rows[-1].append(f"{calm / 1000:.1f} → {flooded / 1000:.1f}")
     columns = [f"{where}: {what}" for where in ("one node", "all nodes") for what in ("rate kept", "p99 ms")]
-    return machine_line(result) + "\n\n" + table(["flood", *columns], rows)
+    return table(["flood", *columns], rows)
 
 
 def facts(result: Result) -> str:
-    """Named figures with their limits."""
+    """Named figures, each with its median and range."""
     rows = []
     for fact in result["facts"]:
         values = spread([float(value) for value in fact["values"]])
-        limit = fact.get("limit")
-        is_met = None if limit is None or values is None else _holds(values.median, limit, fact.get("at_least", False))
-        sign = "≥" if fact.get("at_least") else "≤"
-        asked = "–" if limit is None else f"{sign} {limit:g}"
-        mark = {True: " ✓", False: " ✗", None: ""}[is_met]
-        rows.append([fact["what"], spread_text(values) + mark, fact["unit"], asked, str(len(fact["values"]))])
+        rows.append([fact["what"], spread_text(values), fact["unit"], str(len(fact["values"]))])
     notes = "".join(f"\n\n{note}" for note in result.get("notes", ()))
-    return machine_line(result) + "\n\n" + table(("what", "median (least–greatest)", "unit", "asked", "measured"), rows) + notes
+    return table(("what", "median (range)", "unit", "runs"), rows) + notes
 
 
 def long_log(result: Result) -> str:
     """A log as it grows: memory, and a restart at each mark."""
-    columns = ("messages", "file MB", "msg/s so far", "RSS MiB, leader", "RSS MiB, greatest", "restart s", "journal MB")
+    columns = ("messages", "file MB", "msg/s so far", "RSS MiB, leader", "RSS MiB, largest", "restart s", "journal MB")
     names = ("messages", "file_mb", "rate", "leader_rss_mib", "greatest_rss_mib", "restart_s", "journal_mb")
     rows = [[f"{point['messages']:,}", *(short(point[name]) for name in names[1:])] for point in result["points"]]
-    return machine_line(result) + "\n\n" + table(columns, rows)
+    return table(columns, rows)
 
 
 def day(result: Result) -> str:
     """The same for a log that is compacted, and a member that joins it."""
     joined = f"A new member then fetched the whole file and became a voter in {short(result['join_s'])} s."
     return f"{long_log(result)}\n\n{joined} Elections in all that time: {result['elections']}."
-
-
-def _holds(value: float, limit: float, at_least: bool) -> bool:
-    return value >= limit if at_least else value <= limit
 
 
 def writers(result: Result) -> str:
@@ -161,16 +147,16 @@ def writers(result: Result) -> str:
     rows = [[fact["title"], *(spread_text(spread(fact.get(name, []))) for name in heads)] for fact in result["facts"]]
     rows += [[title, "not installed", *["–"] * 4] for title in result["missing"]]
     columns, runs = ["way", *heads.values()], len(result["facts"][0]["rates"])
-    caption = f"{result['writers']} processes × {result['lines']:,} lines; medians (least–greatest) of {runs}."
+    caption = f"{result['writers']} processes × {result['lines']:,} lines; medians (range) of {runs}."
     if result["no_power_cuts"]:
         caption += f" No power was cut: {result['no_power_cuts']}"
-    return "\n\n".join([machine_line(result), table(columns, rows), caption])
+    return "\n\n".join([table(columns, rows), caption])
 
 
-def _ratio_cell(ours: list[float], theirs: list[float], limit: float, *, at_least: bool) -> str:
-    """The median of the ratios of measurements that were taken one after the other, and whether it meets its target."""
+def _ratio_cell(ours: list[float], theirs: list[float]) -> str:
+    """Return the median of the ratios of measurements that were taken one after the other."""
     ratio = median(own / other for own, other in zip(ours, theirs, strict=True))
-    return f"**{ratio:.2f}** {'✓' if _holds(ratio, limit, at_least) else '✗'}"
+    return f"{ratio:.2f} ×"
 
 
 def jetstream(result: Result) -> str:
@@ -179,33 +165,34 @@ def jetstream(result: Result) -> str:
     for fact in result["facts"]:
         ours = fact["rates"]["votesync"]
         theirs = fact["rates"]["jetstream"]
-        ratio = _ratio_cell(ours, theirs, fact["target"], at_least=True)
-        loads.append([fact["title"], spread_text(spread(ours)), spread_text(spread(theirs)), ratio, f"≥ {fact['target']:g}"])
+        ratio = _ratio_cell(ours, theirs)
+        loads.append([fact["title"], spread_text(spread(ours)), spread_text(spread(theirs)), ratio])
     alone, ten = result["facts"][:2]
     costs = []
-    for title, figures, limit, at_least in (
-        ("processor µs per `append`, one process", alone["cpu_us"], 2.0, False),
-        ("msg/s, ten processes", ten["rates"], 0.9, True),
+    for title, figures in (
+        ("processor µs per `append`, one process", alone["cpu_us"]),
+        ("msg/s, ten processes", ten["rates"]),
     ):
         cells = [spread_text(spread(figures[name])) for name in ("votesync", "plain")]
-        ratio = _ratio_cell(figures["votesync"], figures["plain"], limit, at_least=at_least)
-        costs.append([title, *cells, ratio, f"{'≥' if at_least else '≤'} {limit:g}"])
-    runs = f"medians (least–greatest) of {len(alone['rates']['votesync'])} runs of {result['seconds']:g} s"
+        ratio = _ratio_cell(figures["votesync"], figures["plain"])
+        costs.append([title, *cells, ratio])
+    runs = f"medians (range) of {len(alone['rates']['votesync'])} runs of {result['seconds']:g} s"
     return "\n\n".join(
         [
-            machine_line(result),
-            table(["load", "votesync msg/s", "JetStream msg/s", "ratio", "asked"], loads),
-            table(["cost of the library", "`import votesync`", "plain socket", "ratio", "asked"], costs),
+            table(["load", "votesync msg/s", "JetStream msg/s", "ratio"], loads),
+            table(["cost of the library", "`import votesync`", "plain socket", "ratio"], costs),
             f"{result['versions']}; {runs}.",
         ]
     )
 
 
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
-    "compare": compare,
+    "compare": ratios,
     "writers": writers,
     "jetstream": jetstream,
-    "round-cost": lambda result: f"{machine_line(result)}\n\n{result['text']}",
+    "systems": all_systems,
+    "readers": facts,
+    "round-cost": lambda result: result["text"],
     "nodes": curve,
     "sizes": curve,
     "sessions": curve,
@@ -226,5 +213,6 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
 
 
 def render(name: str, result: Mapping[str, Any]) -> str:
-    """The tables of a result."""
-    return RENDERERS[name](dict(result))
+    """Return all tables of a benchmark's result, below the machine that it ran on."""
+    parts = [name, "systems"] if name == "compare" else [name]
+    return "\n\n".join([machine_line(dict(result)), *(RENDERERS[part](dict(result)) for part in parts)])

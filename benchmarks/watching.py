@@ -26,8 +26,6 @@ from node_runtime.client.bench_lanes import Plan
 from node_runtime.protocol.config import Address
 from votesync_cli import Cluster
 
-LIMIT_PERCENT = 5.0
-FRAMES = 60.0  # a second, as most screens show them
 _COUNT = """seconds => new Promise(done => {
   const began = performance.now(); let frames = 0;
   const next = now => {
@@ -69,7 +67,7 @@ def frames(seconds: float, repetitions: int) -> Result:
         page.goto(url)
         page.locator("#ring .node").nth(8).wait_for()
         rates = [float(page.evaluate(_COUNT, seconds)) for _ in range(repetitions)]
-    return {"facts": [fact("frames of the page, nine nodes", "/s", rates, FRAMES - 1, at_least=True)]}
+    return {"facts": [fact("frames of the page, nine nodes", "/s", rates)]}
 
 
 def _watched(
@@ -94,7 +92,7 @@ def _watched(
     facts = [
         fact(f"messages acknowledged without `votesync {verb}`", "/s", alone),
         fact("the same while it runs", "/s", watched),
-        fact("share of the rate that it costs, by pairs of measurements", "%", lost, LIMIT_PERCENT),
+        fact("share of the rate that it costs, by pairs of measurements", "%", lost),
         fact(f"processor time of `votesync {verb}` and of the commands that it runs", "% of one core", busy),
     ]
     return {"facts": facts}

@@ -1,4 +1,4 @@
-"""The benchmarks' pure parts: medians, targets, tables, the page, and the gRPC that etcd is spoken to with."""
+"""The benchmarks' pure parts: medians, ratios, tables, the page, and the gRPC that etcd is spoken to with."""
 
 import re
 import struct
@@ -9,8 +9,8 @@ import pytest
 from benchmarks import grpc_wire, report, tables
 from benchmarks.__main__ import Run, measure, parser
 from benchmarks.procs import BenchmarkError
+from benchmarks.ratios import COMPARISONS, Medians
 from benchmarks.stats import Spread, short, spread, spread_text, table
-from benchmarks.targets import TARGETS, Medians
 from node_runtime.client.bench_lanes import WireError
 
 
@@ -57,8 +57,8 @@ RESULT: dict[str, Any] = {
 }
 
 
-def of(title: str) -> Any:
-    return next(target for target in TARGETS if target.title == title)
+def find_comparison(title, mode="closed"):
+    return next(row for row in COMPARISONS if (row.title, row.mode) == (title, mode))
 
 
 def test_a_spread_has_its_median_and_ends():
@@ -85,49 +85,43 @@ def test_a_markdown_table():
 
 def test_ratios_are_of_medians():
     medians = Medians(RESULT["repetitions"])
-    assert of("closed ×5 / etcd lock").ratio(medians, "votesync-turns") == pytest.approx(60)
-    assert of("closed ×5 / etcd lock, one client alone").ratio(medians, "votesync-turns") == pytest.approx(15)
+    assert find_comparison("a lock in etcd").ratio(medians, "votesync-turns") == pytest.approx(60)
+    assert find_comparison("a lock in etcd, with a single client").ratio(medians, "votesync-turns") == pytest.approx(15)
 
 
 def test_the_best_of_the_others_counts():
     medians = Medians(RESULT["repetitions"])
-    assert of("closed ×5 / PySyncObj's best").ratio(medians, "votesync-turns") == pytest.approx(1.5)
-    assert of("256 × 5 / PySyncObj's best").ratio(medians, "votesync-turns") == pytest.approx(20)
-
-
-def test_the_latency_is_relative_to_the_minimum_for_a_vote():
-    target = of("p50 closed ×5 / (fdatasync + two loopback round trips)")
-    assert target.ratio(Medians(RESULT["repetitions"]), "votesync-turns") == pytest.approx(900 / 180)
-    assert target.is_met("turns", 8.0)
-    assert not target.is_met("winner", 4.1)
+    assert find_comparison("PySyncObj, without fsync").ratio(medians, "votesync-turns") == pytest.approx(1.5)
+    assert find_comparison("PySyncObj, without fsync", "pipelined").ratio(medians, "votesync-turns") == pytest.approx(20)
 
 
 def test_a_missing_measurement_has_no_ratio():
     medians = Medians(RESULT["repetitions"])
-    assert of("closed ×5 / etcd puts").ratio(medians, "votesync-turns") is None
-    assert of("closed ×5 / etcd lock").ratio(medians, "votesync-winner") is None
-    assert of("256 × 5 / one process, group commit of 256").is_met("turns", 0.01) is None
+    assert find_comparison("puts in etcd").ratio(medians, "votesync-turns") is None
+    assert find_comparison("a lock in etcd").ratio(medians, "votesync-winner") is None
 
 
-def test_the_page_shows_missing_systems_and_missed_targets():
-    text = tables.compare(RESULT)
+def test_the_tables_show_ratios_and_missing_systems():
+    text = tables.render("compare", RESULT)
     assert "missing: there is no redis-server here" in text
-    assert "**60.0** ✓" in text
-    assert "not measured" in text
+    assert "| a lock in etcd | 5 × 1 | 60.0 × | not measured |" in text
 
 
-def test_a_missed_target_is_marked():
-    facts = [{"what": "w", "unit": "s", "values": [2.0, 3.0, 4.0], "limit": 2.0, "at_least": False}]
-    assert "3.00 (2.00–4.00) ✗" in tables.facts({"machine": RESULT["machine"], "facts": facts})
+def test_a_figure_is_shown_with_its_range_and_its_number_of_runs():
+    facts = [{"what": "w", "unit": "s", "values": [2.0, 3.0, 4.0]}]
+    assert "| w | 3.00 (2.00–4.00) | s | 3 |" in tables.facts({"facts": facts})
 
 
-def test_every_part_of_the_pages_has_its_place():
-    pages = {title: (report.DOCS / title).read_text("utf-8") for title in report.PAGES}
-    for title, page in pages.items():
-        assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(report.PAGES[title])
-        assert [name for name in report.PAGES[title] if report.part(name) not in page] == [], "python -m benchmarks report"
-    assert sorted(name for names in report.PAGES.values() for name in names) == sorted(tables.RENDERERS)
-    page = pages["PERFORMANCE.md"]
+def test_the_pages_show_the_stored_results():
+    for path, names in report.PAGES.items():
+        page = path.read_text("utf-8")
+        assert re.findall(r"<!-- begin ([a-z-]+) -->", page) == list(names)
+        assert [name for name in names if report.part(name) not in page] == [], "python -m benchmarks report"
+    assert {name for names in report.PAGES.values() for name in names} == {"machine", *tables.RENDERERS}
+
+
+def test_a_part_replaces_what_is_between_its_markers():
+    page = "a\n<!-- begin idle -->\nold\n<!-- end idle -->\nb"
     filled = report.placed(page, "idle", "a \\1 table")
     assert "<!-- begin idle -->\n\na \\1 table\n\n<!-- end idle -->" in filled
     assert report.placed(filled, "idle", "a \\1 table") == filled
