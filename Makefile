@@ -81,7 +81,7 @@ imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
-	@$(PYTEST) tests/test_tidy.py tests/test_rules.py
+	@$(PYTEST) tests/test_tidy.py tests/test_rules.py tests/test_docs.py
 
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 
@@ -138,7 +138,7 @@ $(BENCHES): $(RUNS)
 	@$(PIP) --editable '.[fast,bench]'
 	@touch $@
 
-bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update docs/PERFORMANCE.md (BENCH=compare|nodes|…)
+bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update the published figures (BENCH=compare|nodes|…)
 	$(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created

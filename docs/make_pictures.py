@@ -37,6 +37,7 @@ from votesync_cli.engines.context import open_project
 from votesync_cli.views.live.cluster import Nodes, TopApp
 
 HERE = Path(__file__).resolve().parent
+IMAGES = HERE / "images"
 VOTESYNC = [sys.executable, "-m", "votesync_cli"]
 WIDTH, HEIGHT = 112, 200
 THEME = TerminalTheme(
@@ -121,7 +122,7 @@ def save(name: str, svg: str) -> None:
     """Write a picture of a terminal in the reader's own monospace font, so that nothing is downloaded."""
     svg = re.sub(r"(@font-face \{.*?\}|<!--.*?-->)\s*", "", svg, flags=re.DOTALL)
     svg = svg.replace("Fira Code", "ui-monospace").replace(str(HERE.parent), "~")
-    (HERE / f"{name}.svg").write_text(re.sub(r"[ \t]+$", "", svg, flags=re.MULTILINE), encoding="utf-8")
+    (IMAGES / f"{name}.svg").write_text(re.sub(r"[ \t]+$", "", svg, flags=re.MULTILINE), encoding="utf-8")
 
 
 async def top() -> None:
@@ -175,7 +176,7 @@ def diagram() -> None:
         sys.exit("The leader was not back before all was written: this machine is busy. Try again.")
     first = min(later)
     chosen = f"{first - 2}..{first}"
-    quietly("timeline", "--run", "latest", "--rounds", chosen, "--svg", str(HERE / "timeline.svg"))
+    quietly("timeline", "--run", "latest", "--rounds", chosen, "--svg", str(IMAGES / "timeline.svg"))
 
 
 def pages(place: Path) -> None:
@@ -189,7 +190,7 @@ def pages(place: Path) -> None:
         browser = player.chromium.launch(executable_path=program)
         page = browser.new_page(viewport={"width": 1000, "height": 2120}, device_scale_factor=0.8)
         page.goto((place / "report.html").as_uri())
-        page.screenshot(path=HERE / "report.png")
+        page.screenshot(path=IMAGES / "report.png")
         quietly("up", "--engine", "local", "--nodes", "5", "--rate", "0.3")
         live = subprocess.Popen([*VOTESYNC, "--json", "live", "--no-open"], stdout=subprocess.PIPE, text=True)
         assert live.stdout is not None
@@ -221,7 +222,7 @@ def watch(page: Page, url: str) -> None:
     }""")
     page.mouse.move(0, 0)
     page.wait_for_timeout(300)
-    page.screenshot(path=HERE / "live.png")
+    page.screenshot(path=IMAGES / "live.png")
 
 
 def quietly(*words: str) -> str:

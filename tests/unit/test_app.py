@@ -49,7 +49,7 @@ def commands_in(text):
     return [shlex.split(re.split(r" {2,}|\t| [|&;<>#]", line)[0].replace("\\", "")) for line in lines]
 
 
-@pytest.mark.parametrize("page", [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))], ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))], ids=lambda page: page.name)
 def test_the_commands_in_the_docs_exist_with_their_options(page):
     blocks = re.findall(r"(?s)```.*?\n(.*?)```", page.read_text("utf-8"))
     for words in commands_in("".join(blocks)):
