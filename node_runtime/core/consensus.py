@@ -23,7 +23,6 @@ from node_runtime.core.state import (
     Follower,
     Leader,
     Limits,
-    Progress,
     Question,
     Reads,
     Seat,
@@ -130,7 +129,6 @@ class Core:
             upto=Watermarks.at_start(log, synced, copied),
             file=FileCare(now + timing.sync_every),
             intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout),
-            progress=Progress(started_at=now),
             reads=Reads(number=now),
             now=now,
         )

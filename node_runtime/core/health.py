@@ -17,10 +17,6 @@ NO_QUORUM = "no_quorum"
 UNAVAILABLE = "unavailable"
 
 MIN_STALL = 2_000_000  # ticks without progress before a node counts as stalled
-HINT_AFTER = (
-    10  # election timeouts without a leader before the status suggests what to do; an ordinary election takes one or two
-)
-QUORUM_HINT = "start or reconnect the other nodes; if a majority is lost for good, see `votesync recover`"
 
 
 class Problem(NamedTuple):
@@ -59,7 +55,7 @@ def explain_timeout(core: CoreState) -> Problem:
     """Return what to tell a client whose request has run out of time."""
     problem = diagnose(core)
     if problem is None or problem.code == NO_QUORUM:
-        return Problem(NO_QUORUM, f"timed out waiting for a majority of the nodes ({QUORUM_HINT})")
+        return Problem(NO_QUORUM, "timed out waiting for a majority of the nodes")
     return problem
 
 
@@ -111,9 +107,6 @@ def _check_follower(core: CoreState) -> Problem | None:
         return _file_problem(core)
     progress = core.progress
     if core.role.leader is None:
-        leaderless_for = core.now - max(progress.led_at, progress.started_at)
-        if leaderless_for > HINT_AFTER * core.timing.election_max:
-            return Problem(NO_QUORUM, f"no leader known ({QUORUM_HINT})")
         return Problem(NO_QUORUM, "no leader known")
     is_unheard = core.now - progress.unheard_at <= core.timing.election_min
     unheard_for = progress.unheard_at - progress.unheard_since

@@ -363,7 +363,6 @@ class Watermarks:
 class Progress:
     """What this node has observed of the cluster's progress. `health` uses it to detect a stall."""
 
-    started_at: int = 0  # when this node started
     leader_decided: int = 0  # the highest round that any leader has announced as decided
     awaited: int = 0  # the round that has to reach the file next
     awaited_since: int = 0

@@ -10,7 +10,7 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.messages import Message, Row
 
-RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every report of no quorum
+RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
 
 
 class Rest(Enum):

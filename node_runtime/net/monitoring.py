@@ -8,7 +8,7 @@ from __future__ import annotations
 import hmac
 import re
 
-from node_runtime.net.client_port import RECOVER_HINT, NodePort, Rest, Sink
+from node_runtime.net.client_port import NodePort, Rest, Sink
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.messages import Row
 from node_runtime.tls import monitoring_token
@@ -142,13 +142,11 @@ class MonitoringTalk:
             self._finish(response(status, text, has_body=has_body))
 
     def _check_health(self) -> tuple[int, str]:
-        """Return the status code and the body for /health. The first line of the body is the verdict."""
+        """Return the status code and the body for /health."""
         is_healthy, why = self._backend.health()
         if is_healthy:
             return 200, "healthy\n"
-        if self._backend.outage():  # the problem is not a lack of quorum
-            return 503, f"{why}\n"
-        return 503, f"{why}\n{RECOVER_HINT}\n"
+        return 503, f"{why}\n"
 
     def _refuse(self, status: int, code: str, why: str, extra_headers: str = "", *, has_body: bool = True) -> None:
         self._backend.on_refused("client", code)

@@ -16,7 +16,6 @@ from node_runtime.tls import NODE_NAME, read_token
 from tests.component.gateway_node import OneNode
 from tests.scenarios.harness import Group
 from tests.waiting import eventually
-from votesync_cli.errors import RECOVER_HINT
 from votesync_cli.project.authority import open_authority
 
 
@@ -55,9 +54,7 @@ async def test_requests_are_answered_as_http_wants_it():
         assert (await ask("GET", "/"))[0] == 404
         assert (await ask("POST", "/metrics"))[0] == 405
         node.leader = False
-        assert await ask("GET", "/health") == (503, "text/plain; charset=utf-8", f"no leader known\n{RECOVER_HINT}\n")
-        node.outage = lambda: "cannot write the shared file"
-        assert RECOVER_HINT not in (await ask("GET", "/health"))[2]
+        assert await ask("GET", "/health") == (503, "text/plain; charset=utf-8", "no leader known\n")
         assert node.refused == ["not_found", "bad_method"]
         await eventually(lambda: node.gateway.connections == 0)
 

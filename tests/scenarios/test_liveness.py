@@ -4,7 +4,6 @@ from itertools import combinations, permutations
 
 import pytest
 
-from node_runtime.core.health import diagnose, explain_timeout
 from node_runtime.core.state import Candidate, Follower, Leader
 from node_runtime.protocol.messages import Ballot, No, PeerMessage, Vote, VoteReply, VoteRequest
 from tests.scenarios.harness import MILLI, Group, heartbeat, solo, step
@@ -268,15 +267,3 @@ def test_an_election_without_a_winner_is_repeated():
     group.drop = lambda sender, receiver, message: False
     group.advance(3000)
     assert len(group.leaders) == 1
-
-
-def test_a_node_that_stays_without_a_leader_says_what_to_do():
-    group = Group(3)
-    group.asleep = {1, 2}
-    state = group.peers[0].state
-    group.advance(2000)
-    assert diagnose(state).why == "no leader known", "an election may still be in progress"
-    assert "votesync recover" in explain_timeout(state).why
-    group.advance(8000)
-    assert diagnose(state).why.startswith("no leader known (start or reconnect the other nodes")
-    assert "votesync recover" in diagnose(state).why
